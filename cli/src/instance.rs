@@ -206,7 +206,7 @@ impl Instance {
         let token = Secret::new(uuid::Uuid::new_v4().simple().to_string());
         options.cluster_token = Some(token.clone());
         options.web_routes = Some(stevedore_console::routes);
-        let coordinator = Coordinator::start_with_clock(
+        let coordinator = Coordinator::start(
             CoordinatorConfig {
                 node_id,
                 cluster_id: LOCAL_CLUSTER.to_owned(),

@@ -9,6 +9,6 @@
 
 mod cron;
 pub mod node;
-mod process_clock;
+pub mod process_clock;
 
 pub use node::Coordinator;

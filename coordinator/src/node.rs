@@ -77,7 +77,6 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 
 use crate::cron::task_driver::CronDriver;
-use crate::process_clock::process_clock;
 
 /// How long shutdown waits for another node to take over leadership.
 const HANDOVER: Duration = Duration::from_secs(10);
@@ -145,28 +144,6 @@ impl Coordinator {
     /// # Errors
     /// If the configuration is invalid, or the data directory or the ports cannot be used.
     pub fn start(
-        config: CoordinatorConfig,
-        metrics: Metrics,
-        asked: CancellationToken,
-    ) -> BoxFuture<'static, Result<Self>> {
-        Self::start_with_options(config, StartOptions::default(), metrics, asked)
-    }
-
-    /// [`Coordinator::start`] with non-default options.
-    ///
-    /// # Errors
-    /// As for [`Coordinator::start`].
-    pub fn start_with_options(
-        config: CoordinatorConfig,
-        options: StartOptions,
-        metrics: Metrics,
-        asked: CancellationToken,
-    ) -> BoxFuture<'static, Result<Self>> {
-        Self::start_with_clock(config, options, process_clock(), metrics, asked)
-    }
-
-    /// [`Coordinator::start_with_options`] with a clock that a test controls.
-    pub fn start_with_clock(
         config: CoordinatorConfig,
         options: StartOptions,
         clock: Arc<dyn Clock>,

@@ -11,7 +11,8 @@ use stevedore_types::clock::{Clock, SystemClock};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(crate) fn process_clock() -> Arc<dyn Clock> {
+/// The system's clock, unless a test controls it through a file.
+pub fn process_clock() -> Arc<dyn Clock> {
     let Some(path) = std::env::var_os("STEVEDORE_TEST_CLOCK_FILE") else { return Arc::new(SystemClock) };
     tracing::warn!("STEVEDORE_TEST_CLOCK_FILE is set, so snapshots and history may expire early");
     let clock = Arc::new(TestClock::default());

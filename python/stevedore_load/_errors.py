@@ -8,7 +8,6 @@ from ._flags import reword_hint
 from ._report import Loaded, loaded_tables
 
 _DETAILS = ("grpc-status-details-bin", b"grpc-status-details-bin")
-# Servers up to 0.3.0 send no diagnostic.
 
 
 class StevedoreError(Exception):

@@ -9,6 +9,7 @@ use stevedore_cluster::config::{
 };
 use stevedore_coordinator::Coordinator;
 use stevedore_coordinator::node::StartOptions;
+use stevedore_coordinator::process_clock::process_clock;
 use stevedore_server::tls::Role;
 use stevedore_types::ids::NodeId;
 use stevedore_types::{Error, Result};
@@ -311,7 +312,7 @@ pub(super) async fn run(args: CoordinatorArgs) -> Result<()> {
     });
     // A coordinator that is still waiting to join has nothing to hand over, so it can stop immediately.
     let coordinator = tokio::select! {
-        started = Coordinator::start_with_options(config, options, metrics()?, shutdown.clone()) => started?,
+        started = Coordinator::start(config, options, process_clock(), metrics()?, shutdown.clone()) => started?,
         () = shutdown.cancelled() => return Ok(()),
     };
     println!("Stevedore coordinator: {scheme}://{}", coordinator.client_address);

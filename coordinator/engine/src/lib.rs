@@ -61,16 +61,12 @@ use stevedore_bind::execution::Reply;
 use stevedore_bind::session::handle::{Description, StatementHandle, StatementKind};
 
 impl Engine {
-    /// Returns the kind of a statement and the schema of its rows. Changes nothing.
+    /// Returns the kind of a statement and the schema of its rows. Changes nothing. With `may_defer`, a statement that cannot be
+    /// planned without the values of its parameters is described without columns.
     ///
     /// # Errors
     /// If the statement is invalid.
-    pub async fn describe(&self, handle: &StatementHandle) -> Result<Description> {
-        self.describe_with(handle, false).await
-    }
-
-    /// With `may_defer`, a statement that cannot be planned without the values of its parameters is described without columns.
-    pub async fn describe_with(&self, handle: &StatementHandle, may_defer: bool) -> Result<Description> {
+    pub async fn describe(&self, handle: &StatementHandle, may_defer: bool) -> Result<Description> {
         // Execution writes its own audit record; this one covers statements that fail earlier.
         let mut entry = begin_entry(&self.audit, handle).only_failure();
         let described = self.describe_for(handle, may_defer, &mut entry).await;
@@ -89,7 +85,7 @@ impl Engine {
         {
             return None;
         }
-        Some(self.describe(handle).await.ok()?.schema)
+        Some(self.describe(handle, false).await.ok()?.schema)
     }
 
     /// Boxed, so that it is compiled in this crate and not in its caller's.

@@ -95,8 +95,7 @@ fn config(data: &Path, s3: &S3Server) -> CoordinatorConfig {
 async fn launch(config: CoordinatorConfig, options: StartOptions, clock: TestClock) -> Result<Coordinator> {
     let data_dir = config.data_dir.join("worker");
     let shutdown = Default::default();
-    let coordinator =
-        Coordinator::start_with_clock(config, options, Arc::new(clock), no_metrics(), shutdown).await?;
+    let coordinator = Coordinator::start(config, options, Arc::new(clock), no_metrics(), shutdown).await?;
     coordinator.ready(Duration::from_secs(30)).await?;
     let worker = Worker::bind(WorkerConfig {
         id: "local".to_owned(),

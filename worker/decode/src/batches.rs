@@ -306,6 +306,7 @@ impl<'a> BatchAssembler<'a> {
             defaulted,
             errors: Vec::new(),
             kept_faults: Vec::new(),
+            member: None,
             input_bytes,
         }
         .with_faults(errors, &self.plan.spec))

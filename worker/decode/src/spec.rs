@@ -515,9 +515,6 @@ impl Member {
     }
 }
 
-/// The key of a batch's member in the metadata of its schema.
-const MEMBER_KEY: &str = "stevedore.member";
-
 /// A batch of rows from one file, in file order.
 #[derive(Debug, Clone)]
 pub struct DecodedBatch {
@@ -533,21 +530,13 @@ pub struct DecodedBatch {
     pub errors: Vec<RowError>,
     /// With [`DecodeSpec::keeps_faults`], the typed form of each of `errors`.
     pub kept_faults: Vec<crate::fault::Fault>,
+    /// The archive member that all of the rows come from.
+    pub member: Option<Member>,
     /// The input bytes (before decompression) attributed to this batch, for progress reporting.
     pub input_bytes: u64,
 }
 
 impl DecodedBatch {
-    /// The archive member that all of the rows come from.
-    pub fn member(&self) -> Option<Member> {
-        let (first_row, label) = self.batch.schema_ref().metadata().get(MEMBER_KEY)?.split_once(' ')?;
-        Some(Member { label: label.into(), first_row: first_row.parse().ok()? })
-    }
-
-    pub(crate) fn set_member(&mut self, Member { label, first_row }: &Member) {
-        self.batch.schema_metadata_mut().insert(MEMBER_KEY.to_owned(), format!("{first_row} {label}"));
-    }
-
     /// Approximate memory use.
     pub fn memory_bytes(&self) -> usize {
         let numbers = size_of::<u64>() * (self.row_numbers.len() + self.lines.len());

@@ -55,6 +55,7 @@ impl Transform {
             defaulted: vec![Some(BooleanArray::from(vec![true])); count],
             errors: Vec::new(),
             kept_faults: Vec::new(),
+            member: None,
             input_bytes: 0,
         })
     }

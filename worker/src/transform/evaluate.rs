@@ -60,12 +60,12 @@ impl Rows {
         mut decoded: DecodedBatch,
         file: &StageFile,
     ) -> Result<(Self, Failures)> {
-        let (member, faults) = (decoded.member(), decoded.faults());
+        let faults = decoded.faults();
         // The row that stands for an empty file has no record.
         let has_records = transform.spec.keeps_records
             && decoded.batch.columns().last().is_some_and(|last| last.as_any_dictionary_opt().is_some());
         let records = has_records.then(|| SourceRecords::detach(&mut decoded)).transpose()?;
-        let DecodedBatch { batch, row_numbers: numbers, lines, mut defaulted, .. } = decoded;
+        let DecodedBatch { batch, row_numbers: numbers, lines, mut defaulted, member, .. } = decoded;
         let mut failures = Failures { errors: Vec::new(), records, member };
         let mut last_name = None;
         failures.add(faults.into_iter().map(|RowFault { line, row, fault }| {

@@ -81,6 +81,7 @@ fn decoded(spec: &DecodeSpec, columns: Vec<Vec<Option<&str>>>) -> DecodedBatch {
         defaulted: vec![None; spec.columns.len()],
         errors: Vec::new(),
         kept_faults: Vec::new(),
+        member: None,
         input_bytes: 1,
     }
 }

@@ -321,7 +321,7 @@ impl FlightSql {
         request: Request<FlightDescriptor>,
     ) -> std::result::Result<FlightInfo, Status> {
         let handle = &self.for_run(handle.clone(), request.metadata()).await?;
-        let description = self.engine.describe(handle).await.map_err(status_of)?;
+        let description = self.engine.describe(handle, false).await.map_err(status_of)?;
         let (metadata, extensions, descriptor) = request.into_parts();
         let call = (&metadata, &caller_of(&extensions));
         self.run_described(handle, &description, call, descriptor).await

@@ -496,7 +496,7 @@ impl FlightSqlService for FlightSql {
         let driver = Driver::from_headers(request.metadata());
         // JDBC would run a query without announced columns as an update, and cannot bind other types than the announced ones.
         let may_defer = driver != Driver::Jdbc;
-        let description = ok_or_status(self.engine.describe_with(&described, may_defer).await)?;
+        let description = ok_or_status(self.engine.describe(&described, may_defer).await)?;
         let dataset_schema = match advertised_schema(&description) {
             Some(schema) => ok_or_status(schema_bytes(schema))?,
             None => bytes::Bytes::new(),
@@ -726,7 +726,7 @@ impl FlightSqlServer {
             _ => return unsupported("polling for anything but a statement"),
         };
         let handle = sql.for_run(handle, &metadata).await?;
-        let description = ok_or_status(sql.engine.describe(&handle).await)?;
+        let description = ok_or_status(sql.engine.describe(&handle, false).await)?;
         if !description.is_job {
             let progress = (description.kind != StatementKind::Query).then_some(1.0);
             let info = sql.run_described(&handle, &description, (&metadata, &caller), descriptor).await?;

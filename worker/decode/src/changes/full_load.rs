@@ -18,7 +18,7 @@ fn full_load_file(name: &str) -> Option<FullLoadFile> {
 
 /// If the batch's file or archive member is from a full load, also returns the number of its first record.
 fn origin_of(decoded: &DecodedBatch, name: &str) -> Option<(FullLoadFile, u64)> {
-    let Some(member) = decoded.member() else { return Some((full_load_file(name)?, 0)) };
+    let Some(member) = &decoded.member else { return Some((full_load_file(name)?, 0)) };
     // A label keeps the end of a long path.
     let (_, path) = member.label.split_once('\'')?;
     Some((full_load_file(path)?, member.first_row))

@@ -131,6 +131,7 @@ impl ColumnPlan {
             defaulted,
             errors: Vec::new(),
             kept_faults: Vec::new(),
+            member: None,
             input_bytes,
         }
         .with_faults(errors, &self.spec))

@@ -112,9 +112,7 @@ impl RowNumbering {
     pub fn number_block(&mut self, batches: &mut [DecodedBatch]) {
         let base = self.rows;
         for batch in batches {
-            if let Some(member) = &self.member {
-                batch.set_member(member);
-            }
+            batch.member.clone_from(&self.member);
             batch.row_numbers.iter_mut().for_each(|row| *row += base);
             batch.errors.iter_mut().for_each(|error| error.row += base);
             self.rows += (batch.row_numbers.len() + batch.errors.len()) as u64;

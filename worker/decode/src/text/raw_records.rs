@@ -268,6 +268,7 @@ impl RecordBuffer {
             defaulted: vec![None],
             errors: std::mem::take(&mut self.errors),
             kept_faults: Vec::new(),
+            member: None,
             input_bytes: std::mem::take(&mut self.input_bytes),
         })
     }

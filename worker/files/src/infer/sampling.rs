@@ -141,7 +141,7 @@ fn refuse_invalid_keys(columns: &[FileColumn], format: &FileFormat) -> Result<()
 
 /// The member of an archive, or one of several sheets, that a batch comes from.
 pub(super) fn member_of(batch: &DecodedBatch, format: &FileFormat) -> Option<Member> {
-    batch.member().filter(|_| format.kind != FormatKind::Xlsx || !format.sheet_pattern.is_empty())
+    batch.member.clone().filter(|_| format.kind != FormatKind::Xlsx || !format.sheet_pattern.is_empty())
 }
 
 /// Returns one sample for a file, or one for each of the first members of an archive.

@@ -614,6 +614,7 @@ mod tests {
             defaulted: vec![None],
             errors,
             kept_faults: Vec::new(),
+            member: None,
             input_bytes: 0,
         }
     }

@@ -37,7 +37,7 @@ impl FileJob {
         if !spec.format.kind.is_json() {
             return Ok(());
         }
-        let (rows, member) = (&batch.batch, batch.member());
+        let (rows, member) = (&batch.batch, batch.member.clone());
         let first_row = member.as_ref().map_or(0, |member| member.first_row) + 1;
         if rows.num_rows() == 0 || self.shares.0.load(Ordering::Relaxed) == first_row {
             return Ok(());
@@ -78,7 +78,7 @@ impl FileJob {
         let mut batches = read_file(whole, self.store.clone(), Arc::new(raw), self.resources.clone());
         let mut scan = NameScan::default();
         while let Some(batch) = batches.try_next().await? {
-            let label = batch.member().map(|member| member.label.to_string());
+            let label = batch.member.as_ref().map(|member| member.label.to_string());
             if member.is_some() && label.as_deref() != member {
                 continue;
             }

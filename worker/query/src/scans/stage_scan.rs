@@ -844,7 +844,7 @@ fn assemble(
 ) -> Result<RecordBatch> {
     if let Some(error) = batch.rows.errors.first() {
         let mut error = error.clone();
-        error.locate(batch.rows.member().as_ref(), names_elements(format));
+        error.locate(batch.rows.member.as_ref(), names_elements(format));
         return Err(Error::bad_data(format!(
             "file '{}', {} {}: {}",
             batch.file.name,
@@ -864,7 +864,7 @@ fn assemble(
         .map(|(source, field)| match source {
             StageColumnSource::File(column) => {
                 let rows = &batch.rows.row_numbers;
-                match column.values(&batch.file, batch.rows.member().as_ref(), rows, scan_start_us, cast)? {
+                match column.values(&batch.file, batch.rows.member.as_ref(), rows, scan_start_us, cast)? {
                     HivePartitionValues::Present(values) => Ok(values),
                     HivePartitionValues::Absent => Ok(new_null_array(field.data_type(), rows.len())),
                     HivePartitionValues::Invalid(why) => Err(Error::bad_data(why.to_string())

@@ -355,10 +355,6 @@ impl Engine {
                     }
                     continue;
                 };
-                if matches!(copy.source, CopySource::Transform(_)) {
-                    // Workers of 0.5.0 and earlier describe the columns as if there were no SELECT.
-                    continue;
-                }
                 if let Some(problem) = problem {
                     report.problems.add("columns", Error::invalid(format!("column '{name}': {problem}")));
                 }

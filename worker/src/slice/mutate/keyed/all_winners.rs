@@ -1,7 +1,7 @@
 //! Finds the winners of all keys, for rebuilds, VERIFY and CHANGE_RETENTION, by partitioning the changes by key.
 //!
 //! A first round compares ranks, and a second the values of rows whose ranks are tied. Both must choose exactly as a
-//! [pass](super::pass) does: incremental refreshes use passes, and so do older workers for other slices of the same job.
+//! [pass](super::pass) does: incremental refreshes use passes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
