@@ -7,7 +7,7 @@ use chrono::{FixedOffset, NaiveDateTime, TimeZone};
 use jiff::tz::TimeZoneDatabase;
 use jiff::{SignedDuration, Timestamp};
 
-/// How long producers with outdated rules may go on writing an abbreviation that their zone has given up.
+/// How long producers with outdated rules may continue to write an abbreviation that their zone no longer uses.
 const OUTDATED_FOR: SignedDuration = SignedDuration::from_hours(10 * 365 * 24);
 
 /// The zone with this IANA name, in any case.
@@ -22,7 +22,7 @@ pub fn utc() -> Tz {
     named("UTC").expect("the zone UTC")
 }
 
-/// The offset that an abbreviation such as `CEST` stands for, if the zone uses it at that local time.
+/// The offset of an abbreviation such as `CEST`, if the zone uses it at that local time.
 pub fn offset_of_abbreviation(zone: Tz, abbreviation: &str, local: &NaiveDateTime) -> Option<FixedOffset> {
     let rules = TimeZoneDatabase::bundled().get(&zone.to_string()).ok()?;
     let times = zone.from_local_datetime(local);

@@ -48,7 +48,7 @@ fn strict_entry(at: usize, entry: &str) -> String {
     }
 }
 
-/// A name stood for its number wherever it was.
+/// A name meant its number in every field.
 fn with_numbers(entry: &str) -> String {
     let names = WEEKDAYS.iter().zip(0..).chain(MONTHS.iter().zip(1..));
     names.fold(entry.replace("-SUN", "-7"), |entry, (name, number)| entry.replace(name, &number.to_string()))

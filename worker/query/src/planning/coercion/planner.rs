@@ -30,7 +30,7 @@ use super::{Coercion, Context, Role, chains, float_variables, plans, sites, type
 
 /// The marker operator. Its right operand states whether the node gives a column its name.
 const TYPED: &str = "typed";
-/// These stand for a unary minus and NOT, which DataFusion would refuse for an operand that has yet to be converted.
+/// These represent a unary minus and NOT, which DataFusion would refuse for an operand that has yet to be converted.
 const NEGATED: &str = "negated";
 const INVERTED: &str = "inverted";
 
