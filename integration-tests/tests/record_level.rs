@@ -137,6 +137,9 @@ ALTER TASK follower RESUME
 ALTER TASK quick RESUME
 ALTER TASK idle RESUME
 EXECUTE TASK failing
+CREATE TABLE tolerant (id BIGINT)
+CREATE TASK rejecting AS COPY INTO tolerant FROM @raw/bad/ ON_ERROR = CONTINUE
+EXECUTE TASK rejecting
 wait
 ALTER TASK quick SUSPEND
 DROP TASK idle
@@ -564,7 +567,7 @@ async fn record() {
         if line == "wait" {
             let started = Instant::now();
             let ended = "SELECT count(DISTINCT name) FROM task_history() WHERE completed_time IS NOT NULL";
-            while show::rows(&client.query(ended).await.unwrap()) != [["3"]] {
+            while show::rows(&client.query(ended).await.unwrap()) != [["4"]] {
                 assert!(started.elapsed() < Duration::from_secs(60), "not all tasks have run");
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }

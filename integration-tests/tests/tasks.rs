@@ -163,8 +163,8 @@ async fn a_failing_task_is_suspended_and_told_until_it_is_heard() {
     let start = Instant::now();
     let messages = loop {
         let messages = received.lock().await.clone();
-        // Two failures, plus the retry of the rejected notification.
-        if messages.len() >= 3 {
+        // The first message is rejected, and sent again.
+        if messages.len() >= 2 {
             break messages;
         }
         assert!(start.elapsed() < TIMEOUT, "{messages:?}");
@@ -173,15 +173,15 @@ async fn a_failing_task_is_suspended_and_told_until_it_is_heard() {
     for (header, message) in &messages {
         assert_eq!(header, "Bearer x");
         assert_eq!(
-            (&message["messageType"], &message["taskName"]),
-            (&"TASK_FAILED".into(), &"failing".into())
+            (&message["messageType"], &message["messages"][0]["name"]),
+            (&"PROBLEM_OPENED".into(), &"failing".into())
         );
-        assert!(message["messages"][0]["errorMessage"].as_str().unwrap().contains("gone"), "{message}");
+        assert!(message["messages"][0]["cause"].as_str().unwrap().contains("gone"), "{message}");
     }
     let mut ids: Vec<&str> = messages.iter().map(|(_, m)| m["messageId"].as_str().unwrap()).collect();
     ids.sort_unstable();
     ids.dedup();
-    assert_eq!(ids.len(), 2, "a message that is sent again keeps its id");
+    assert_eq!(ids.len(), 1, "a message that is sent again keeps its id");
     server.abort();
     instance.stop().await;
 }

@@ -1,11 +1,11 @@
-//! Publishes the gauges of a pipe, and reports when it becomes idle.
+//! Publishes the gauges of a pipe.
 
 use std::time::Duration;
 
 use stevedore_cluster::background::Pacer;
 use stevedore_cluster::replica::Replica;
 use stevedore_jobs::scheduler::job_driver::Driver as Scheduler;
-use stevedore_state::pipes::{self, FileState, Pipe, PipeChange};
+use stevedore_state::pipes::{self, FileState, Pipe};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 
@@ -48,9 +48,6 @@ async fn publish(replica: &Replica, scheduler: &Scheduler, pipe: &Pipe) -> Resul
         .set(f64::from(progress.stall.is_some() || progress.listing_error().is_some() || lacks_workers));
     metrics::gauge!("stevedore_pipe_paused", &labels).set(f64::from(pipe.definition.is_paused));
     metrics::gauge!("stevedore_pipe_idle", &labels).set(f64::from(is_idle));
-    if is_idle && !progress.is_idle_reported {
-        replica.propose(pipe.change(PipeChange::ReportIdle)).await?;
-    }
     let due_ms = pause_after_gauges(replica, has_files).await;
     let idle_after_ms = pipe.definition.idle_alert_after_ms.unwrap_or(u64::MAX);
     let idle_on_ms = progress.idle_since(pipe).saturating_add_unsigned(idle_after_ms);

@@ -5,7 +5,7 @@ use stevedore_access::row_values::error_of_run;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::alerts::{Kind, Sender};
 use stevedore_state::problems::{ProblemKey, Subject};
-use stevedore_state::tasks::Run;
+use stevedore_state::tasks::{Run, Task};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
@@ -44,17 +44,12 @@ impl Delay {
     }
 }
 
-/// What the ERROR_INTEGRATION of the object learns.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Alerting {
-    Nothing,
-    /// The command that caused the problem has raised an alert for this webhook.
-    Raised(String),
-    /// No command causes the problem, so the watcher tells the webhook.
-    Due {
-        integration: String,
-        sender: Sender,
-    },
+/// A pipe or task whose ERROR_INTEGRATION receives the problem of another object: its table, or its stream.
+#[derive(Debug, Clone)]
+pub(crate) struct Involved {
+    pub(crate) sender: Sender,
+    /// Replaces the problem's cause, which may quote the files of other loads.
+    pub(crate) own_cause: Option<Cause>,
 }
 
 #[derive(Debug, Clone)]
@@ -90,7 +85,7 @@ pub(crate) struct Finding {
     /// Set if the problem can be acknowledged. It increases when the problem occurs again.
     pub(crate) occurrence: Option<u64>,
     pub(crate) delay: Delay,
-    pub(crate) alerting: Alerting,
+    pub(crate) involved: Vec<Involved>,
     /// How many files have failed. The problem is sent to webhooks again if that number grows.
     pub(crate) failed_files: u64,
     /// Another open problem that causes this one.
@@ -110,7 +105,7 @@ impl Finding {
             latest_ms: None,
             occurrence: None,
             delay: Delay::Long,
-            alerting: Alerting::Nothing,
+            involved: Vec::new(),
             failed_files: 0,
             explained_by: None,
         }
@@ -152,13 +147,9 @@ impl Finding {
         Self { explained_by: other, ..self }
     }
 
-    pub(crate) fn already_raised(self, integration: Option<&String>) -> Self {
-        Self { alerting: integration.cloned().map_or(Alerting::Nothing, Alerting::Raised), ..self }
-    }
-
-    pub(crate) fn sent_by(self, sender: Sender, integration: Option<&String>) -> Self {
-        let due = |integration| Alerting::Due { integration, sender };
-        Self { alerting: integration.cloned().map_or(Alerting::Nothing, due), ..self }
+    pub(crate) fn involving(mut self, task: &Task) -> Self {
+        self.involved.push(Involved { sender: Sender::Task(task.name.clone()), own_cause: None });
+        self
     }
 
     pub(crate) fn key(&self) -> ProblemKey {
@@ -171,10 +162,9 @@ impl Finding {
 
     /// What EVENTS selects it by.
     pub(crate) fn alert_kind(&self) -> Kind {
-        match (&self.cause, &self.alerting) {
-            (Cause::Warnings(summary), _) => Kind::of_code(&summary.last.code).unwrap_or(Kind::Warnings),
+        match &self.cause {
+            Cause::Warnings(summary) => Kind::of_code(&summary.last.code).unwrap_or(Kind::Warnings),
             _ if self.severity() == Severity::Warning => Kind::Warnings,
-            (_, Alerting::Due { sender: Sender::Task(_), .. }) => Kind::FailedRuns,
             _ => Kind::Stalled,
         }
     }

@@ -1,11 +1,12 @@
 //! Which problems each webhook receives, and what it may see of them.
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use stevedore_scripts::definition::reachable_statements;
 use stevedore_state::accounts::{self, Identity, Object, Rights};
-use stevedore_state::alerts::{self, AlertOptions, Watch};
+use stevedore_state::alerts::{self, AlertOptions, Sender, Watch};
 use stevedore_state::pipes::PipeDefinition;
 use stevedore_state::problems::{self, Announcement, Notice, ProblemKey, Subject};
 use stevedore_state::view::ReadView;
@@ -13,7 +14,7 @@ use stevedore_state::{pipes, tasks};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 
-use crate::finding::{Alerting, Finding, HOUR_MS};
+use crate::finding::{Finding, HOUR_MS, Involved};
 use crate::inspector::Inspector;
 
 /// One old failed file must not hide that all new ones fail.
@@ -35,6 +36,7 @@ pub(crate) struct Recipients<'a> {
     findings: &'a [Finding],
     /// Of pipes and tasks, whose statements are parsed only if a webhook watches a database.
     databases: HashMap<Subject, BTreeSet<String>>,
+    error_integrations: HashMap<Sender, Option<String>>,
 }
 
 impl<'a> Recipients<'a> {
@@ -43,7 +45,7 @@ impl<'a> Recipients<'a> {
         inspector: &'a dyn Inspector,
         findings: &'a [Finding],
     ) -> Self {
-        Self { view, inspector, findings, databases: HashMap::new() }
+        Self { view, inspector, findings, databases: HashMap::new(), error_integrations: HashMap::new() }
     }
 
     /// Only the `lasting` problems are announced.
@@ -81,27 +83,38 @@ impl<'a> Recipients<'a> {
         let rights = Rights::of(self.view.clone(), &owner).ok();
         let mut relevant = Vec::new();
         for finding in self.findings.iter().filter(|finding| options.receives(finding.alert_kind())) {
-            let is_named = match &finding.alerting {
-                Alerting::Raised(name) | Alerting::Due { integration: name, .. } => *name == integration,
-                Alerting::Nothing => false,
-            };
+            let named_by = self.named_by(finding, &integration)?;
             let is_itself =
                 matches!(&finding.target.subject, Subject::Integration(name) if *name == integration);
-            if is_named || (!is_itself && self.is_watched(finding, &options, rights.as_ref())?) {
-                relevant.push((finding, is_named));
+            if named_by.is_some() || (!is_itself && self.is_watched(finding, &options, rights.as_ref())?) {
+                relevant.push((finding, named_by));
             }
         }
 
         let known: BTreeSet<ProblemKey> = relevant.iter().map(|(finding, _)| finding.key()).collect();
         let mut notices = Vec::new();
-        for (finding, is_named) in relevant {
-            let is_raised = is_named && matches!(finding.alerting, Alerting::Raised(_));
+        for (finding, named_by) in relevant {
             let is_explained = finding.explained_by.as_ref().is_some_and(|other| known.contains(other));
-            if candidates.contains(&finding.key()) && !is_raised && !is_explained {
-                notices.push((finding.key(), notice(finding, is_named, rights.as_ref())?));
+            if candidates.contains(&finding.key()) && !is_explained {
+                notices.push((finding.key(), notice(finding, named_by, rights.as_ref())?));
             }
         }
-        Ok(News { integration, interval_ms: options.interval_ms().unwrap_or_default(), notices })
+        Ok(News { integration, interval_ms: options.interval_ms(), notices })
+    }
+
+    /// The object with the problem, or one that is involved in it, whose ERROR_INTEGRATION is this webhook.
+    fn named_by(&mut self, finding: &Finding, integration: &str) -> Result<Option<Involved>> {
+        let itself = finding.target.sender().map(|sender| Involved { sender, own_cause: None });
+        for involved in itself.iter().chain(&finding.involved) {
+            let named = match self.error_integrations.entry(involved.sender.clone()) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(unknown) => unknown.insert(involved.sender.integration(&**self.view)?),
+            };
+            if named.as_deref() == Some(integration) {
+                return Ok(Some(involved.clone()));
+            }
+        }
+        Ok(None)
     }
 
     fn is_watched(
@@ -170,12 +183,14 @@ impl<'a> Recipients<'a> {
     }
 }
 
-/// The ERROR_INTEGRATION of an object receives its errors in full, as with its other alerts.
-fn notice(finding: &Finding, is_named: bool, owner: Option<&Rights>) -> Result<Notice> {
-    let problem = finding.to_problem(owner.filter(|_| !is_named), None)?;
-    let sender = match &finding.alerting {
-        Alerting::Due { sender, .. } if is_named => Some(sender.clone()),
-        _ => None,
+/// The ERROR_INTEGRATION of an object receives its errors in full, because that object's owner has chosen it.
+fn notice(finding: &Finding, named_by: Option<Involved>, owner: Option<&Rights>) -> Result<Notice> {
+    let (problem, sender) = match named_by {
+        None => (finding.to_problem(owner, None)?, None),
+        Some(Involved { sender, own_cause }) => {
+            let cause = own_cause.unwrap_or_else(|| finding.cause.clone());
+            (Finding { cause, ..finding.clone() }.to_problem(None, None)?, Some(sender))
+        }
     };
     let mut cause: String = problem.cause.chars().take(MAX_CAUSE_CHARS).collect();
     if problem.has_fix && problem.remedy.is_none() {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use stevedore_state::accounts::{Object, Rights};
+use stevedore_state::alerts::Sender;
 use stevedore_state::catalog::views::View;
 use stevedore_state::pipes::Pipe;
 use stevedore_state::problems::Subject;
@@ -77,6 +78,16 @@ impl Target {
             Subject::Table(_) => ObjectType::Table,
             Subject::Stage(_) => ObjectType::Stage,
             Subject::View(_) => ObjectType::View,
+        }
+    }
+
+    /// `None` for the kinds of object that cannot have an ERROR_INTEGRATION.
+    pub(crate) fn sender(&self) -> Option<Sender> {
+        match self.subject {
+            Subject::Pipe(_) => Some(Sender::Pipe(self.name.clone())),
+            Subject::Task(_) => Some(Sender::Task(self.name.clone())),
+            Subject::Table(table) => Some(Sender::KeyedTable(table)),
+            _ => None,
         }
     }
 

@@ -12,12 +12,13 @@ use stevedore_types::clock::UnixMillis;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Summary {
     pub(crate) count: u64,
-    pub(crate) rejected_rows: u64,
     pub(crate) first_ms: UnixMillis,
     /// The highest [`Warning::occurrence`].
     pub(crate) occurrence: u64,
     /// The newest one, unless it only stands for omitted ones.
     pub(crate) last: Warning,
+    /// The same for each pipe and task.
+    pub(crate) last_by_loader: Vec<Warning>,
 }
 
 /// Newest first. Reads every warning since that time, so it must not run on an async thread.
@@ -38,16 +39,19 @@ pub(crate) fn recent(
                 summaries.entry((warning.table, warning.code.as_str().to_owned())).or_insert_with(|| {
                     Summary {
                         count: 0,
-                        rejected_rows: 0,
                         first_ms: warning.time_ms,
                         occurrence: 0,
                         last: warning.clone(),
+                        last_by_loader: Vec::new(),
                     }
                 });
             summary.occurrence = summary.occurrence.max(warning.occurrence());
             summary.count += warning.count();
-            summary.rejected_rows += warning.rejected_rows;
             if warning.omitted == 0 {
+                summary
+                    .last_by_loader
+                    .retain(|known| (&known.pipe, &known.task) != (&warning.pipe, &warning.task));
+                summary.last_by_loader.push(warning.clone());
                 summary.last = warning;
             }
         }

@@ -11,7 +11,7 @@ use crate::keys;
 use crate::view::ReadView;
 
 /// The feature level of 0.4.0.
-pub const CHANGED_AT_LEVEL: u32 = 3;
+pub(crate) const CHANGED_AT_LEVEL: u32 = 3;
 
 /// The recorded copy: a `Pipe`, a `TaskDefinition`, a `ViewDefinition`, or `()` for a table.
 pub fn recorded<T: DeserializeOwned>(view: &dyn ReadView, object: &Object) -> Result<Option<T>> {

@@ -49,53 +49,46 @@ def execute(sql, task):
     wait_for(lambda: sql(f"SELECT completed_time FROM task_history('{task}', 1)")[0]["completed_time"])
 
 
-def test_rejected_rows_are_counted_grouped_and_resolved(instance, sql, pipe):
-    with webhook(sql, "EVENTS = (REJECTED_ROWS, RECOVERIES)") as hook:
+def test_rejected_rows_are_one_problem_until_it_is_acknowledged(instance, sql, pipe):
+    with webhook(sql) as hook:
         pipe.create(f"{POLLING} {hook.option}", "ON_ERROR = CONTINUE")
         pipe.write("1.csv", 1, "N/A", "N/A")
-        assert "N/A" in hook.expect("ROWS_REJECTED", fileName="1.csv", rejectedRows=2)["message"]
+        cause = hook.expect("PROBLEM_OPENED", name=pipe.table, code="rejected_rows")["cause"]
+        assert "1.csv" in cause and "N/A" in cause
         for id in [2, 3]:
             pipe.write(f"{id}.csv", id, "N/A")
             pipe.wait_for_status(loaded_files=id)
-        pipe.write("good.csv", 4)
-        hook.expect("PIPE_RECOVERED", resolves="ROWS_REJECTED")
-    files = [(body["count"], [item.get("fileName") for item in body["messages"]]) for body in hook.accepted]
-    assert files == [(1, ["1.csv"]), (2, ["2.csv", "3.csv"]), (1, [None])]
+        sql(f"ACKNOWLEDGE rejected_rows ON TABLE {pipe.table}")
+        hook.expect("PROBLEM_RESOLVED", code="rejected_rows")
+    assert hook.types() == ["PROBLEM_OPENED", "PROBLEM_RESOLVED"]
     wait_for(lambda: f'stevedore_rejected_rows_total{{pipe="{pipe.name}"}} 4\n' in instance.http("/metrics"))
 
 
-def test_a_webhook_receives_only_failures_until_it_sets_events(sql, pipe):
-    with webhook(sql) as hook:
+def test_events_select_what_a_webhook_receives_besides_failures(sql, pipe):
+    with webhook(sql, "EVENTS = SCHEMA_CHANGES") as hook:
         pipe.write("a.csv", 1, "N/A")
         pipe.create(f"{POLLING} {hook.option}", "ON_ERROR = CONTINUE")
         pipe.wait_for_status(loaded_files=1)
         pipe.write("a.csv", 2)
-        hook.expect("INGEST_FAILED_FILE", fileName="a.csv")
-        fields = "incidentKey messageId messageType messages pipeName tenantId timestamp version"
-        assert sorted(hook.accepted[0]) == fields.split()
-
-        sql(f"ALTER NOTIFICATION INTEGRATION {hook.name} SET EVENTS = ALL")
-        sql(f"DROP TABLE {pipe.table}")
-        hook.expect("PIPE_STALLED")
-        sql(f"UNDROP TABLE {pipe.table}")
-        hook.expect("PIPE_RECOVERED", resolves="PIPE_STALLED")
-    assert hook.types() == ["INGEST_FAILED_FILE", "PIPE_STALLED", "PIPE_RECOVERED"]
+        assert "a.csv" in hook.expect("PROBLEM_OPENED", objectType="pipe", name=pipe.name, code="files_failed")["cause"]
+    [body] = hook.accepted
+    assert sorted(body) == "incidentKey messageId messageType messages tenantId timestamp version".split()
 
 
 @pytest.mark.parametrize("body", ["{}", "BEGIN BEGIN TRANSACTION; {}; COMMIT; END"])
 def test_a_task_reports_what_its_loads_skip(sql, pipe, body):
-    with webhook(sql, "EVENTS = ALL") as hook:
+    with webhook(sql) as hook:
         sql(f"CREATE TASK {pipe.name} {hook.option} AS {body.format(pipe.copy_statement('ON_ERROR = SKIP_FILE'))}")
         pipe.write("bad.csv", "N/A")
         pipe.write("good.csv", 1)
         execute(sql, pipe.name)
-        assert "N/A" in hook.expect("FILES_SKIPPED", fileName="bad.csv")["message"]
+        cause = hook.expect("PROBLEM_OPENED", name=pipe.table, code="skipped_file")["cause"]
+        assert "bad.csv" in cause and "N/A" in cause
         execute(sql, pipe.name)
         pipe.write("bad.csv", 2)
         execute(sql, pipe.name)
-        hook.expect("TASK_RECOVERED", resolves="FILES_SKIPPED")
-    assert hook.types() == ["FILES_SKIPPED", "TASK_RECOVERED"]
-    assert {body["taskName"] for body in hook.accepted} == {pipe.name}
+        hook.expect("PROBLEM_RESOLVED", code="skipped_file")
+    assert hook.types() == ["PROBLEM_OPENED", "PROBLEM_RESOLVED"]
 
 
 def test_a_template_receives_escaped_text_and_counts_as_the_address(instance, sql, pipe):
@@ -104,8 +97,8 @@ def test_a_template_receives_escaped_text_and_counts_as_the_address(instance, sq
         pipe.write('R&D "1".csv', 1, "<html>")
         pipe.create(f"{POLLING} {hook.option}", "ON_ERROR = CONTINUE")
         [body] = wait_for(lambda: hook.accepted)
-    title, line = body["blocks"][0]["text"].splitlines()
-    assert title == f"Pipe '{pipe.name}' rejected 1 row in 1 file"
+    title, line, _remedy = body["blocks"][0]["text"].splitlines()
+    assert title == f"Table 'default.{pipe.table}' has a problem: rejected rows"
     assert 'R&amp;D "1".csv' in line and "&lt;html&gt;" in line
 
     sql(f"CREATE USER operator IDENTIFIED BY '{PASSWORD}'")
@@ -130,10 +123,10 @@ def test_a_failing_webhook_shows_its_reason_and_gets_the_pause_that_it_asks_for(
         assert hook.attempts == 1
         hook.is_down = False
         sql(f"ALTER NOTIFICATION INTEGRATION {hook.name} SET COMMENT = 'ends the pause'")
-        wait_for(lambda: len(hook.accepted) == 2 and not last_failure(sql, hook))
+        wait_for(lambda: hook.accepted and not last_failure(sql, hook))
 
 
-def test_a_refused_alert_is_discarded_and_a_test_clears_the_failure(instance, sql, pipe):
+def test_a_refused_message_waits_until_the_webhook_is_altered(sql, pipe):
     with webhook(sql) as hook:
         hook.is_down, hook.failure = True, (400, {}, b"invalid_payload")
         test = f"TEST NOTIFICATION INTEGRATION {hook.name}"
@@ -142,10 +135,12 @@ def test_a_refused_alert_is_discarded_and_a_test_clears_the_failure(instance, sq
         sql(f"CREATE TASK {pipe.name} {hook.option} AS SELECT * FROM missing")
         execute(sql, pipe.name)
         assert "invalid_payload" in wait_for(lambda: last_failure(sql, hook))
-        wait_for(lambda: 'stevedore_notifications_total{outcome="discarded"}' in instance.http("/metrics"))
         hook.is_down = False
         assert sql(test) == [{"status": 200, "response": ""}]
-        assert (last_failure(sql, hook), hook.types(), hook.attempts) == (None, ["TEST"], 3)
+        sql(f"ALTER NOTIFICATION INTEGRATION {hook.name} SET COMMENT = 'corrected'")
+        hook.expect("PROBLEM_OPENED", code="task_failed")
+        wait_for(lambda: not last_failure(sql, hook))
+        assert (hook.types(), hook.attempts) == (["TEST", "PROBLEM_OPENED"], 4)
 
 
 def test_the_pagerduty_recipe_resolves_each_incident_that_it_triggers(sql, pipe):
@@ -153,11 +148,12 @@ def test_the_pagerduty_recipe_resolves_each_incident_that_it_triggers(sql, pipe)
     recipe = re.search(r"CREATE NOTIFICATION INTEGRATION pager .*?;", MANUAL.read_text(encoding="utf-8"), re.DOTALL)[0]
     with serving(pager.respond) as receiver:
         # Without WATCH, because other tests leave problems.
-        recipe = recipe.replace("WATCH = CLUSTER", "EVENTS = ALL").replace("<integration key>", key)
+        recipe = recipe.replace("WATCH = CLUSTER", "").replace("<integration key>", key)
         sql(re.sub(r"https://[^/]+", receiver.url, recipe))
         sql("TEST NOTIFICATION INTEGRATION pager")
         sql(f"CREATE TASK {pipe.name} ERROR_INTEGRATION = pager AS SELECT * FROM missing")
         execute(sql, pipe.name)
+        wait_for(lambda: len(pager.accepted) == 3)
         sql(f"ALTER TASK {pipe.name} MODIFY AS SELECT 1")
         execute(sql, pipe.name)
         wait_for(lambda: len(pager.accepted) == 4)
@@ -193,23 +189,19 @@ def test_nobody_watches_with_the_privileges_of_another(instance, sql):
         sql("DROP USER watcher")
 
 
-def test_a_new_leader_sends_the_alerts_that_were_refused_or_held(tmp_path, folder):
+def test_a_new_leader_sends_the_message_that_was_refused(tmp_path, folder):
     with Cluster(tmp_path, 3, folder) as cluster:
         leader, sql = cluster.leader(), cluster.follower().sql
-        with webhook(sql, "EVENTS = ALL") as hook:
+        with webhook(sql) as hook:
             hook.is_down = True
             pipe = LocalPipe(sql, folder)
             pipe.write("refused.csv", 1, "N/A")
             pipe.create(f"{POLLING} {hook.option}", "ON_ERROR = CONTINUE")
             wait_for(lambda: hook.refused)
-            pipe.write("held.csv", 2, "N/A")
-            pipe.expect(1, 2)
             leader.kill()
             hook.is_down = False
-            pipe.write("good.csv", 3)
-            hook.expect("PIPE_RECOVERED")
-    assert hook.refused == hook.accepted[:1]
-    assert [item.get("fileName") for item in hook.details()] == ["refused.csv", "held.csv", None]
+            hook.expect("PROBLEM_OPENED", code="rejected_rows")
+    assert hook.refused == hook.accepted
 
 
 def test_a_watcher_learns_only_what_its_owner_may_see(instance, sql, pipe):
@@ -322,7 +314,7 @@ def test_a_keyed_table_reports_its_lag_failure_and_recovery(instance: Server, sq
         for _ in range(2):
             with fails("has no SELECT"):
                 sql("ALTER TABLE latest REFRESH")
-        assert hook.expect("REFRESH_FAILED")["errorMessage"] == row()["error"]
+        assert hook.expect("PROBLEM_OPENED", code="refresh_failed")["cause"] == row()["error"]
         expect_metric("failing", 1)
         wait_for(lambda: row()["lag_seconds"])
         shown = status(instance, "--check")
@@ -330,11 +322,10 @@ def test_a_keyed_table_reports_its_lag_failure_and_recovery(instance: Server, sq
         assert "has no SELECT" in overview(instance).partition("Running loads")[0]
         assert "latest" not in overview(instance, "stranger") + status(instance, user="stranger").stdout
 
-        sql(f"ALTER NOTIFICATION INTEGRATION {hook.name} SET EVENTS = RECOVERIES")
         sql("GRANT SELECT ON default.history TO ROLE keeper")
         sql("ALTER TABLE latest REFRESH")
-        hook.expect("REFRESH_RECOVERED", resolves="REFRESH_FAILED")
-    assert [(body["tableName"], body["count"]) for body in hook.accepted] == [("default.latest", 1)] * 2
+        hook.expect("PROBLEM_RESOLVED", code="refresh_failed")
+    assert [(item["database"], item["name"]) for item in hook.details()] == [("default", "latest")] * 2
     assert {"state": "CURRENT", "error": None, "rows_updated": 1, "failed_refreshes": 2}.items() <= row().items()
     expect_metric("failing", 0)
     expect_metric("rows_total", 1, ',action="updated"')

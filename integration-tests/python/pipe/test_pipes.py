@@ -54,13 +54,16 @@ def queue(sql, bucket):
 
 @pytest.fixture(scope="module")
 def alerts(sql):
-    """Returns the distinct alerts of a pipe that the webhook `alerts` has received."""
+    """Returns the distinct problems of a pipe that the webhook `alerts` has received."""
     with serving(lambda _: (200, {}, b"")) as hook:
         sql(f"CREATE NOTIFICATION INTEGRATION alerts TYPE = WEBHOOK ENABLED = TRUE WEBHOOK = (url = '{hook.url}')")
+        sql("ALTER NOTIFICATION INTEGRATION alerts SET GROUP_INTERVAL = 1 SECOND")
 
         def received(pipe):
             bodies = (json.loads(request.body) for request in hook.requests)
-            return list({body["messageId"]: body for body in bodies if body["pipeName"] == pipe.name}.values())
+            opened = (body for body in bodies if body["messageType"] == "PROBLEM_OPENED")
+            problems = {body["messageId"]: body["messages"][0] for body in opened}.values()
+            return [found for found in problems if (found["objectType"], found["name"]) == ("pipe", pipe.name)]
 
         yield received
 
@@ -354,7 +357,7 @@ def test_a_pipe_waits_for_a_dropped_object(sql, remote, queue, alerts, kind, sta
     remote.wait_for_status(state=state, pending_files=1, loaded_files=1)
     assert remote.name in remote.status()["state_reason"]
     [alert] = wait_for(lambda: alerts(remote))
-    assert alert["messageType"] == "PIPE_STALLED"
+    assert alert["code"] == "pipe_stalled"
     if kind == "TABLE":
         sql(f"UNDROP TABLE {remote.table}")
     else:
@@ -406,13 +409,11 @@ def test_a_truncated_table_is_loaded_again(sql, remote, queue):
     remote.wait_for_status(loaded_files=3, missed_files=0)
 
 
-def test_each_idle_period_is_reported(pipe, alerts):
+def test_an_idle_pipe_is_reported(pipe, alerts):
     pipe.create(f"{POLLING} {ALERTS} IDLE_ALERT_AFTER = 1 SECOND")
     pipe.wait(lambda: alerts(pipe))
     assert pipe.status()["idle"]
-    pipe.write("a.csv", 1)
-    pipe.wait(lambda: len(alerts(pipe)) > 1)
-    assert [alert["messageType"] for alert in alerts(pipe)] == ["PIPE_IDLE"] * 2
+    assert [alert["code"] for alert in alerts(pipe)] == ["pipe_idle"]
 
 
 def test_a_listing_loads_and_counts_the_files_that_events_missed(remote, queue):
@@ -474,7 +475,7 @@ def test_bad_files_fail_without_blocking_others(with_bad_files, alerts):
     file = pipe.files()["corrected.csv"]
     assert file["attempts"] == 3 and "three" in file["reason"]
     assert pipe.status()["rejected_rows"] == 0
-    pipe.wait(lambda: sorted(file["fileName"] for alert in alerts(pipe) for file in alert["messages"]) == bad)
+    pipe.wait(lambda: [alert["code"] for alert in alerts(pipe)] == ["files_failed"])
 
     pipe.write("corrected.csv", 2, 3)
     pipe.expect(1, 2, 3)

@@ -1,6 +1,7 @@
 """A month of a vendor's daily files, through one pipe with a contract.
 
-Each bad day leaves only correct rows, and raises an alert that names its file and the cause. Good days raise none.
+Each bad day leaves only correct rows, and a record of its file and the cause.
+The webhook hears of each kind of problem.
 """
 
 import functools
@@ -13,7 +14,7 @@ from support.mocks.webhook import webhook
 from support.pipe_fixture import LocalPipe
 
 HEADER = "id,city,amount\n"
-FAILED, REJECTED = "INGEST_FAILED_FILE", "ROWS_REJECTED"
+FAILED, REJECTED = "files_failed", "rejected_rows"
 
 
 class Day(NamedTuple):
@@ -50,7 +51,7 @@ UNUSUAL_DAYS = {
     22: Day(f"{HEADER}22,Köln,9.50\n".encode() + "122,Köln,9.50\n".encode("latin-1"), (22,), REJECTED, "UTF-8"),
     24: Day("amount,id,city\n9.50,24,Köln\n", (24,)),
     26: Day('\ufeffID,City,Amount\r\n26,"Köln",9.5\r\n', (26,)),
-    28: good(28)._replace(alert="SCHEMA_CHANGED", cause="discount"),
+    28: good(28)._replace(alert="schema_changed", cause="discount"),
 }
 
 
@@ -72,7 +73,7 @@ def test_a_month_of_deliveries(tmp_path, folder):
     with (
         Server(tmp_path / "data", allow_fs=[folder], allow_private_network=True) as server,
         server.connect() as connection,
-        webhook(sql := functools.partial(run, connection), "EVENTS = ALL GROUP_INTERVAL = 1 SECOND") as hook,
+        webhook(sql := functools.partial(run, connection), "GROUP_INTERVAL = 1 SECOND") as hook,
     ):
         feed = Feed(sql, folder)
         feed.create(
@@ -94,12 +95,14 @@ def test_a_month_of_deliveries(tmp_path, folder):
         in_rejects = [row["file"] for row in sql("SELECT file FROM rejects ORDER BY file")]
         assert [name for name in in_rejects if name not in failed] == rejected
         assert sorted(feed.files()) == failed
+        causes = {(FAILED, name): file["reason"] for name, file in feed.files().items()}
+        for row in sql("SELECT * FROM system.load_warnings WHERE code IN ('rejected_rows', 'schema_changed')"):
+            causes[row["code"], row["file"]] = row["message"]
         bad_days = [day for day in month if day.alert]
+        assert set(causes) == {(day.alert, day.name) for day in bad_days}
         for day in bad_days:
-            alert = hook.expect(day.alert, fileName=day.name)
-            assert day.cause in alert.get("firstError", alert.get("message")), day.name
-        named = {item["fileName"] for item in hook.details() if "fileName" in item}
-        assert named == {day.name for day in bad_days}
+            assert day.cause in causes[day.alert, day.name], day.name
+            hook.expect("PROBLEM_OPENED", code=day.alert)
 
         skipped = sql("SELECT file FROM system.load_warnings WHERE code = 'skipped_file'")
         assert len(skipped) == len({row["file"] for row in skipped})
@@ -113,9 +116,8 @@ def test_a_month_of_deliveries(tmp_path, folder):
         duplicates = f'stevedore_load_warnings_total{{pipe="{feed.name}",code="duplicate_content"}} 2\n'
         feed.wait(lambda: duplicates in server.http("/metrics"))
 
-        assert all(item.get("resolves") != FAILED for item in hook.details())
+        assert "PROBLEM_RESOLVED" not in [item["messageType"] for item in hook.details() if item["code"] == FAILED]
         for name in failed:
             (feed.folder / name).unlink()
         feed.alter("RETRY")
-        for kind in (REJECTED, FAILED):
-            hook.expect("PIPE_RECOVERED", resolves=kind)
+        hook.expect("PROBLEM_RESOLVED", code=FAILED)

@@ -95,10 +95,8 @@ def observe(directory, version=None):
                 wait_for(lambda number=number: values(connection, f"SELECT 1 FROM orders WHERE id = {number}"))
                 states += [execute_task(connection, task)[0] for task in ("billing", "noting")]
             observed["states of the task runs"] = states
-            # Its message follows those of the deliveries.
             execute_task(connection, "failing")
-            hook.expect("TASK_FAILED", errorKind="not_found")
-            observed["types of the messages"] = sorted(set(hook.types()))
+            observed["the failure is announced"] = wait_for(lambda: "missing" in str(hook.details()))
         for table in ("orders", "invoices", "progress", "visits", "prices", "offices"):
             observed[f"rows of {table}"] = outcome(connection, f"SELECT * FROM {table}")
     return observed

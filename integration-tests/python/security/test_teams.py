@@ -328,7 +328,7 @@ def test_a_webhook_needs_usage_and_only_its_owner_redirects_it(server, admin, op
     b.sql(f"ALTER TASK {b} SET ERROR_INTEGRATION = 'of_team'; EXECUTE TASK {b}")
     wait_until(lambda: service.requests)
     operator.sql(f"REVOKE USAGE ON INTEGRATION of_team FROM ROLE {b}")
-    b.sql(f"EXECUTE TASK {b}")
+    b.sql(f"ACKNOWLEDGE task_failed ON TASK {b}")
     wait_until(lambda: 'stevedore_notifications_total{outcome="failed"} 1' in server.http("/metrics"))
     assert len(service.requests) == 1
 

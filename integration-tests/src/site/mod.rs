@@ -164,12 +164,14 @@ impl Site {
         self.alerts.lock().unwrap().clone()
     }
 
-    /// Without the alerts about overdue files and listings, which a slow machine causes while a test advances the clock.
+    /// Without the alerts about overdue files, listings and runs, which a slow machine causes while a test advances the clock.
     pub fn alerts_without_delays(&self) -> Vec<String> {
         let delays: Vec<String> = self
             .alerts()
             .iter()
-            .filter(|body| body.contains("has waited for") || body.contains("no listing of its files"))
+            .filter(|body| {
+                ["has waited for", "listing_overdue", "task_overdue"].iter().any(|text| body.contains(text))
+            })
             .filter_map(|body| {
                 Some(serde_json::from_str::<serde_json::Value>(body).ok()?["incidentKey"].to_string())
             })

@@ -54,7 +54,7 @@ async fn file_that_is_announced_again_while_it_fails_stalls_nothing() {
     site.announce("a.csv").await;
     site.s3.release();
     site.advance_until("an alert arrives", async || !site.alerts_without_delays().is_empty()).await;
-    assert_contains(&site.alerts_without_delays()[0], "INGEST_FAILED_FILE");
+    assert_contains(&site.alerts_without_delays()[0], "files_failed");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,7 +21,6 @@ async fn wait_for_files(site: &Site, expected: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dismissed_file_is_kept_and_stays_dismissed_until_it_changes() {
     let site = Site::start().await;
-    site.run("ALTER NOTIFICATION INTEGRATION alerts SET EVENTS = RECOVERIES").await;
     site.put("a.csv", BAD);
     site.pipe("PURGE = TRUE").await;
     site.advance_until("the alert arrives", async || site.alerts().concat().contains("a.csv")).await;
@@ -30,7 +29,8 @@ async fn a_dismissed_file_is_kept_and_stays_dismissed_until_it_changes() {
     assert_eq!(dismiss(&site, "").await, "1");
     assert_eq!(site.run(file_state).await[0]["file_state"], "dismissed");
     assert_eq!(site.status().await["failed_files"], "0");
-    site.advance_until("the pipe recovers", async || site.alerts().concat().contains("PIPE_RECOVERED")).await;
+    site.advance_until("the pipe recovers", async || site.alerts().concat().contains("PROBLEM_RESOLVED"))
+        .await;
 
     assert_eq!(site.run("ALTER PIPE p RETRY").await[0]["files_queued"], "0");
     assert_eq!(site.run("ALTER PIPE p REFRESH").await[0]["files_queued"], "0");

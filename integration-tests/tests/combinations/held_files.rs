@@ -18,8 +18,9 @@ async fn a_held_file_among_many_is_kept_and_loads_when_the_table_changes() {
     site.pipe("FILE_FORMAT = (TYPE = NDJSON) PURGE = TRUE").await;
     assert_eq!(site.pipe_files().await, ["25.json: failed"]);
     assert!(site.has_file("25.json"));
-    site.advance_until("the alert arrives", async || site.alerts().concat().contains("run: stevedore fix"))
-        .await;
+    site.advance_until("the alert arrives", async || site.alerts().concat().contains("25.json")).await;
+    let alert: serde_json::Value = serde_json::from_str(&site.alerts_without_delays()[0]).unwrap();
+    assert_eq!(alert["messages"][0]["remedy"], site.run("SHOW PROBLEMS LIKE 'p'").await[0]["remedy"]);
 
     site.restart().await;
     site.run("ALTER TABLE t MODIFY COLUMN v ALIASES ('w')").await;

@@ -111,7 +111,7 @@ async fn a_webhook_that_is_named_and_watches_hears_once() {
     site.run("ALTER PIPE p DISMISS").await;
     assert_eq!(problems(&site).await, NONE);
     pass_delays(&site).await;
-    expect_messages(&site, &["INGEST_FAILED_FILE", "PIPE_RECOVERED"]).await;
+    expect_messages(&site, &["PROBLEM_OPENED p files_failed", "PROBLEM_RESOLVED p files_failed"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,7 +122,7 @@ async fn a_marker_that_never_comes_stalls_the_pipe() {
     site.clock.advance(HOUR);
     expect_problems(&site, &["p: files_waiting"]).await;
     let is_stall =
-        |body: &String| body.contains("PIPE_STALLED") && body.contains("'_SUCCESS' does not exist");
+        |body: &String| body.contains("files_waiting") && body.contains("'_SUCCESS' does not exist");
     site.advance_until("the alert arrives", async || site.alerts().iter().any(is_stall)).await;
     site.put("monday/_SUCCESS", "");
     expect_problems(&site, &NONE).await;
@@ -136,7 +136,7 @@ async fn a_leftover_part_file_holds_its_delivery() {
     site.put("monday/b.csv.part", "");
     site.put("monday/_SUCCESS", "");
     site.pipe("MARKER_FILE = '_SUCCESS' ON_ERROR = SKIP_DELIVERY").await;
-    expect_messages(&site, &["PIPE_STALLED"]).await;
+    expect_messages(&site, &["PROBLEM_OPENED p delivery_held"]).await;
     assert_contains(site.alerts().concat(), "b.csv.part");
     assert_eq!(problems(&site).await, ["p: delivery_held"]);
     site.store.remove(&format!("{STAGE}monday/b.csv.part"));
@@ -193,7 +193,7 @@ async fn a_stream_may_wait_for_two_runs_of_its_task() {
     expect_problems(&site, &NONE).await;
     site.clock.advance(3 * HOUR);
     expect_problems(&site, &["changes: stream_behind"]).await;
-    expect_messages(&site, &["TASK_FAILED"]).await;
+    expect_messages(&site, &["PROBLEM_OPENED changes stream_behind"]).await;
     site.run(CONSUMER).await;
     expect_problems(&site, &NONE).await;
 }
@@ -376,24 +376,25 @@ async fn a_held_copy_is_one_problem_that_ends_with_its_dismissal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pipe_recovers_only_with_a_file_that_loses_no_field() {
+async fn an_error_integration_receives_only_the_warning_of_its_own_load() {
     let site = Site::start().await;
-    site.run("ALTER NOTIFICATION INTEGRATION alerts SET EVENTS = ALL").await;
-    site.put("a.csv", "id,v,extra\n1,x,y\n");
-    site.pipe("FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE) ON_WARNING = CONTINUE").await;
-    let mut expected = vec!["LOAD_WARNING unmatched_fields"];
-    expect_messages(&site, &expected).await;
-    for (name, content, message) in [
-        ("b.csv", "id,v,extra\n2,x,y\n", None),
-        ("c.csv", "id,v\n3,x\n", Some("PIPE_RECOVERED")),
-        ("d.csv", "id,v,extra\n4,x,y\n", Some("LOAD_WARNING unmatched_fields")),
-    ] {
-        site.put(name, content);
-        site.settle().await;
-        pass_delays(&site).await;
-        expected.extend(message);
-        expect_messages(&site, &expected).await;
-    }
+    let tolerant = "FILE_FORMAT = (TYPE = CSV) ON_ERROR = CONTINUE";
+    site.put("manual/a.csv", "1,x\nsecret,x\n");
+    site.run(&format!("COPY INTO t FROM @s/manual/ {tolerant}")).await;
+    pass_delays(&site).await;
+    assert_eq!(problems(&site).await, ["t: rejected_rows"]);
+    assert_eq!(messages(&site), NONE);
+
+    site.put("task/b.csv", "2,x\nown,x\n");
+    site.put("manual/c.csv", "3,x\nsecret,x\n");
+    site.run(&format!("CREATE TASK load AS COPY INTO t FROM @s/task/ {tolerant}")).await;
+    site.run("EXECUTE TASK load").await;
+    site.advance_until("the task has loaded", async || site.ids().await == [1, 2]).await;
+    site.run(&format!("COPY INTO t FROM @s/manual/ {tolerant}")).await;
+    site.run("ALTER TASK load SET ERROR_INTEGRATION = 'alerts'").await;
+    expect_messages(&site, &["PROBLEM_OPENED t rejected_rows"]).await;
+    let message = site.alerts().concat();
+    assert!(message.contains("'own'") && !message.contains("secret"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

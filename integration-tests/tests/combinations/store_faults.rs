@@ -54,7 +54,6 @@ async fn warehouse_outage_shows_in_the_pipe() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_of_the_source_is_one_problem() {
     let site = Site::start().await;
-    site.run("ALTER NOTIFICATION INTEGRATION alerts SET EVENTS = ALL").await;
     site.s3.refuse(Operation::Read, STAGE, 0, usize::MAX, S3Error::INTERNAL);
     (0..5).for_each(|id| site.deliver(&format!("{id}.csv"), [id]));
     site.run(&create_pipe("", "COPY INTO t FROM @s")).await;
@@ -66,11 +65,12 @@ async fn an_outage_of_the_source_is_one_problem() {
     assert_eq!(Vec::from_iter(problems.iter().map(|problem| &problem["code"])), ["pipe_stalled"]);
 
     site.s3.forgive();
-    site.advance_until("the pipe recovers", async || site.alerts().concat().contains("PIPE_RECOVERED")).await;
+    site.advance_until("the pipe recovers", async || site.alerts().concat().contains("PROBLEM_RESOLVED"))
+        .await;
     site.settle().await;
     assert_eq!(site.ids().await, Vec::from_iter(0..5));
     let alerts = site.alerts_without_delays();
-    assert!(alerts.iter().all(|alert| alert.contains("PIPE_STALLED")), "{alerts:?}");
+    assert!(alerts.iter().all(|alert| alert.contains("pipe_stalled")), "{alerts:?}");
     assert!(site.run("SELECT code FROM system.load_warnings").await.is_empty());
 }
 

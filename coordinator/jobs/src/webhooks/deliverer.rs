@@ -1,26 +1,25 @@
-//! The leader's loop that empties the queues. Each webhook is served by its own task, so a hanging one blocks nothing else.
+//! The leader's loop that empties the backlog. Each webhook is served by its own task, so a hanging one blocks nothing else.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_cluster::background::{NEVER, ReadSet, sleep_until_due};
+use stevedore_cluster::background::{NEVER, sleep_until_due};
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::{blocking, propagate_panic};
 use stevedore_state::Command;
 use stevedore_state::accounts::sponsors::{self, Access};
 use stevedore_state::alerts::Sender;
-use stevedore_state::pipes::PipeId;
 use stevedore_state::problems::{self, ProblemCommand};
 use stevedore_tables::stores::Stores;
 use stevedore_types::Result;
 use tokio::task::JoinSet;
 
+use super::backlog::{self, Backlog, Outgoing, Source, Waiting};
 use super::lane::{Lane, Step, is_news};
-use super::queues::{self, Backlog, Outgoing, Source, Waiting};
 use super::request::{Destination, count_outcome};
 
-/// While messages wait. They become due with time, when their group closes or their retry is allowed.
+/// While messages wait. Their retries become due with time.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The wait after reading a long backlog, as a multiple of the time that took.
 const REST_FACTOR: u32 = 10;
@@ -40,15 +39,14 @@ pub async fn deliver(replica: Replica, stores: Arc<Stores>) {
         busy: HashSet::new(),
         tasks: JoinSet::new(),
     };
-    let mut alerting_pipes = None;
     loop {
         // Before the read, so that no courier is given a message that it has delivered since.
         couriers.collect_finished();
         let started = std::time::Instant::now();
-        let (backlog, reads) = replica.track(read_backlog(&replica, &mut alerting_pipes)).await;
-        let is_idle = backlog.as_ref().is_ok_and(Backlog::is_empty);
+        let (backlog, reads) = replica.track(read_backlog(&replica)).await;
+        let is_idle = backlog.as_ref().is_ok_and(|backlog| backlog.values().all(Vec::is_empty));
         match backlog {
-            Ok(backlog) => couriers.dispatch(backlog.by_webhook),
+            Ok(backlog) => couriers.dispatch(backlog),
             Err(error) => tracing::error!(%error, "notifications could not be read"),
         }
         timer.sleep((started.elapsed() * REST_FACTOR).clamp(POLL_INTERVAL, MAX_REST)).await;
@@ -58,23 +56,9 @@ pub async fn deliver(replica: Replica, stores: Arc<Stores>) {
     }
 }
 
-/// Finding the pipes with alerts costs a read for each pipe, so they are kept until an alert or a definition changes.
-async fn read_backlog(
-    replica: &Replica,
-    alerting_pipes: &mut Option<(Vec<PipeId>, ReadSet)>,
-) -> Result<Backlog> {
-    let (pipes, reads) = match alerting_pipes.take() {
-        Some((pipes, reads)) if !reads.has_changed() => (pipes, reads),
-        _ => {
-            let replica = replica.clone();
-            blocking(move || replica.watch(queues::pipes_with_alerts)).await??
-        }
-    };
-    reads.include_in_step();
-    *alerting_pipes = Some((pipes.clone(), reads));
+async fn read_backlog(replica: &Replica) -> Result<Backlog> {
     let view = replica.local();
-    let now_ms = replica.now_ms();
-    blocking(move || Backlog::read(&*view, &pipes, now_ms)).await?
+    blocking(move || backlog::read(&*view)).await?
 }
 
 /// At most one courier for each webhook.
@@ -96,7 +80,7 @@ impl Couriers {
         }
     }
 
-    fn dispatch(&mut self, by_webhook: HashMap<String, Vec<Waiting>>) {
+    fn dispatch(&mut self, by_webhook: Backlog) {
         self.idle.retain(|webhook, _| by_webhook.contains_key(webhook));
         for (webhook, waiting) in by_webhook {
             if waiting.is_empty() || !self.busy.insert(webhook.clone()) {
@@ -136,8 +120,8 @@ impl Courier {
             let Some(step) = self.lane.next_step(&waiting, self.replica.now_ms()) else { break };
             let (Step::Send(index) | Step::Expire(index)) = step;
             let source = waiting.remove(index).source;
-            if let Err(error) = self.take_step(step, &source, destination.as_ref()).await {
-                self.lane.postpone(&source, self.replica.now_ms());
+            if let Err(error) = self.take_step(step, source, destination.as_ref()).await {
+                self.lane.postpone(source, self.replica.now_ms());
                 tracing::warn!(integration = self.webhook, %error, "a notification stays in its queue");
             }
         }
@@ -152,10 +136,10 @@ impl Courier {
     async fn take_step(
         &mut self,
         step: Step,
-        source: &Source,
+        source: Source,
         destination: Option<&Destination>,
     ) -> Result<()> {
-        let Some(outgoing) = queues::prepare(&self.replica, &self.webhook, source).await? else {
+        let Some(outgoing) = backlog::prepare(&*self.replica.local(), &self.webhook, source)? else {
             return Ok(());
         };
         let Outgoing { message, sender, end } = outgoing;
@@ -176,14 +160,13 @@ impl Courier {
             self.propose(end).await?;
             return self.record(self.lane.lasting_failure()).await;
         };
-        let is_kept = self.lane.on_failure(source, &failure, self.replica.now_ms());
+        self.lane.on_failure(source, &failure, self.replica.now_ms());
         tracing::warn!(
             integration = self.webhook,
             reason = failure.reason,
             "a notification was not delivered"
         );
-        self.record(Some(&failure.reason)).await?;
-        if is_kept { Ok(()) } else { self.discard(end, "the webhook refuses it").await }
+        self.record(Some(&failure.reason)).await
     }
 
     fn has_usage(&self, sender: &Sender) -> Result<bool> {

@@ -10,7 +10,7 @@ use stevedore_state::problems::DeliveryFailure;
 use stevedore_types::backoff::Backoff;
 use stevedore_types::clock::UnixMillis;
 
-use super::queues::{Source, Waiting};
+use super::backlog::{Source, Waiting};
 use super::response::Failure;
 
 const MESSAGE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
@@ -41,7 +41,7 @@ pub(super) struct Lane {
     retries: HashMap<Source, Retry>,
     /// The messages that have failed since the last success.
     failed_in_a_row: HashSet<Source>,
-    /// The messages about problems that wait for the integration to be altered.
+    /// The messages that wait for the integration to be altered.
     refused: HashSet<Source>,
     last_refusal: String,
 }
@@ -54,7 +54,7 @@ impl Lane {
         }
     }
 
-    /// Forgets the messages that have left their queues.
+    /// Forgets the messages that have left the backlog.
     pub(super) fn keep_only(&mut self, waiting: &[Waiting]) {
         let sources: HashSet<&Source> = waiting.iter().map(|message| &message.source).collect();
         self.retries.retain(|source, _| sources.contains(source));
@@ -96,28 +96,23 @@ impl Lane {
         self.failed_in_a_row.clear();
     }
 
-    /// Returns whether the message stays in its queue.
-    pub(super) fn on_failure(&mut self, source: &Source, failure: &Failure, now_ms: UnixMillis) -> bool {
+    pub(super) fn on_failure(&mut self, source: Source, failure: &Failure, now_ms: UnixMillis) {
         self.paused_until_ms = now_ms + failure.retry_after_ms;
         if failure.is_refusal {
-            let is_kept = matches!(source, Source::Problem { .. });
-            if is_kept {
-                self.refused.insert(source.clone());
-                self.last_refusal.clone_from(&failure.reason);
-            }
-            return is_kept;
+            self.refused.insert(source);
+            self.last_refusal.clone_from(&failure.reason);
+            return;
         }
         self.postpone(source, now_ms);
-        self.failed_in_a_row.insert(source.clone());
+        self.failed_in_a_row.insert(source);
         if let Some(steps) = self.failed_in_a_row.len().checked_sub(2) {
             let pause = LANE_BACKOFF.exponential(u32::try_from(steps).unwrap_or(u32::MAX));
             self.paused_until_ms = self.paused_until_ms.max(later(now_ms, pause));
         }
-        true
     }
 
-    pub(super) fn postpone(&mut self, source: &Source, now_ms: UnixMillis) {
-        let retry = self.retries.entry(source.clone()).or_default();
+    pub(super) fn postpone(&mut self, source: Source, now_ms: UnixMillis) {
+        let retry = self.retries.entry(source).or_default();
         retry.failures += 1;
         retry.due_ms = later(now_ms, MESSAGE_BACKOFF.exponential(retry.failures));
     }
@@ -147,17 +142,19 @@ pub(super) fn is_news(recorded: Option<&DeliveryFailure>, reason: Option<&str>, 
 mod tests {
     use stevedore_state::problems::Phase;
     use stevedore_types::clock::DAY_MS;
-    use stevedore_types::ids::TaskRun;
 
     use super::*;
 
-    fn run(number: u64) -> Waiting {
-        Waiting { source: Source::FailedRun(TaskRun(number)), created_on_ms: 0, expires_on_ms: Some(DAY_MS) }
+    fn resolved(problem: u64) -> Waiting {
+        Waiting {
+            source: Source { problem, phase: Phase::Resolved },
+            created_on_ms: 0,
+            expires_on_ms: Some(DAY_MS),
+        }
     }
 
     fn open_problem() -> Waiting {
-        let source = Source::Problem { number: 1, phase: Phase::Opened };
-        Waiting { source, created_on_ms: 0, expires_on_ms: None }
+        Waiting { source: Source { problem: 1, phase: Phase::Opened }, created_on_ms: 0, expires_on_ms: None }
     }
 
     fn failure(status: u16, retry_after_ms: i64) -> Failure {
@@ -167,26 +164,24 @@ mod tests {
     #[test]
     fn the_step_after_the_first_message_has_failed() {
         for (first, status, retry_after_ms, now_ms, expected) in [
-            (run(0), 500, 0, 0, Some(Step::Send(1))),
-            (run(0), 429, 30_000, 29_999, None),
-            (run(0), 429, 30_000, 30_000, Some(Step::Send(1))),
-            (run(0), 500, 0, DAY_MS + 1, Some(Step::Expire(0))),
+            (resolved(0), 500, 0, 0, Some(Step::Send(1))),
+            (resolved(0), 429, 30_000, 29_999, None),
+            (resolved(0), 429, 30_000, 30_000, Some(Step::Send(1))),
+            (resolved(0), 500, 0, DAY_MS + 1, Some(Step::Expire(0))),
             (open_problem(), 500, 0, DAY_MS + 1, Some(Step::Expire(1))),
             (open_problem(), 400, 0, DAY_MS + 1, Some(Step::Send(1))),
         ] {
             let mut lane = Lane::default();
-            assert!(lane.on_failure(&first.source, &failure(status, retry_after_ms), 0));
-            assert_eq!(lane.next_step(&[first, run(1)], now_ms), expected, "{status} at {now_ms}");
+            lane.on_failure(first.source, &failure(status, retry_after_ms), 0);
+            assert_eq!(lane.next_step(&[first, resolved(1)], now_ms), expected, "{status} at {now_ms}");
         }
     }
 
     #[test]
-    fn a_refused_event_is_discarded_and_a_refused_problem_waits_for_alter() {
+    fn a_refused_message_waits_for_alter() {
         let mut lane = Lane::default();
         let waiting = [open_problem()];
-        assert!(!lane.on_failure(&run(0).source, &failure(413, 0), 0));
-        assert_eq!(lane.lasting_failure(), None);
-        assert!(lane.on_failure(&waiting[0].source, &failure(400, 0), 0));
+        lane.on_failure(waiting[0].source, &failure(400, 0), 0);
         lane.on_success();
         assert_eq!(lane.lasting_failure(), Some("the webhook returned 400 Bad Request"));
         assert_eq!(lane.next_step(&waiting, 9 * DAY_MS), None);
@@ -198,11 +193,11 @@ mod tests {
     #[test]
     fn a_dead_webhook_is_tried_once_a_minute_and_with_different_messages() {
         let mut lane = Lane::default();
-        let waiting: Vec<Waiting> = (0..500).map(run).collect();
+        let waiting: Vec<Waiting> = (0..500).map(resolved).collect();
         let mut tried = Vec::new();
         for now_ms in (0..3_600_000).step_by(1_000) {
             while let Some(Step::Send(index)) = lane.next_step(&waiting, now_ms) {
-                lane.on_failure(&waiting[index].source, &failure(503, 0), now_ms);
+                lane.on_failure(waiting[index].source, &failure(503, 0), now_ms);
                 tried.push(index);
             }
         }

@@ -1,7 +1,7 @@
 //! What a webhook receives: JSON for programs, or text for a body template.
 
 use chrono::{DateTime, SecondsFormat};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::derived_id;
 use uuid::Uuid;
@@ -12,17 +12,15 @@ const MAX_LINE_CHARS: usize = 450;
 pub(super) struct Message {
     /// A message that is sent again has the same id.
     pub(super) id: Uuid,
-    /// Shared by an alert or problem and its end. Unique within the cluster.
+    /// Shared by a problem and its end. Unique within the cluster.
     pub(super) incident: Uuid,
     pub(super) type_name: &'static str,
     pub(super) time_ms: UnixMillis,
     pub(super) is_resolution: bool,
     /// Otherwise it is an error.
     pub(super) is_warning: bool,
-    /// The fields that depend on the type, except `messages`.
-    pub(super) fields: Vec<(&'static str, Value)>,
-    /// The array `messages`.
-    pub(super) items: Vec<Value>,
+    /// The only element of the array `messages`.
+    pub(super) item: Value,
     pub(super) headline: String,
     /// Follow the headline in the text.
     pub(super) lines: Vec<String>,
@@ -35,17 +33,15 @@ impl Message {
     }
 
     pub(super) fn to_json(&self, cluster: &str) -> Value {
-        let mut fields = vec![
-            ("version", json!("1.0")),
-            ("messageId", json!(self.id)),
-            ("messageType", json!(self.type_name)),
-            ("timestamp", timestamp(self.time_ms)),
-            ("tenantId", json!(cluster)),
-            ("incidentKey", json!(self.incident_key(cluster))),
-        ];
-        fields.extend(self.fields.iter().cloned());
-        fields.push(("messages", json!(self.items)));
-        fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect::<Map<_, _>>().into()
+        json!({
+            "version": "1.0",
+            "messageId": self.id,
+            "messageType": self.type_name,
+            "timestamp": timestamp(self.time_ms),
+            "tenantId": cluster,
+            "incidentKey": self.incident_key(cluster),
+            "messages": [self.item],
+        })
     }
 
     pub(super) fn title(&self) -> String {

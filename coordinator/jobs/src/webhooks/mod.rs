@@ -1,15 +1,14 @@
-//! Sends alerts and problems to the webhooks of integrations: at least once, and subject to the egress policy.
+//! Sends problems to the webhooks of integrations: at least once, and subject to the egress policy.
 //!
-//! A message stays in one of the state's `queues` until a webhook accepts it, or it is discarded. The leader's `deliverer` gives
-//! each webhook a `lane`, which decides what to try next. Lanes are only in memory, so a new leader tries everything again.
+//! A message stays in the `backlog` until a webhook accepts it, or it is discarded. The leader's `deliverer` gives each webhook a
+//! `lane`, which decides what to try next. Lanes are only in memory, so a new leader tries everything again.
 
-mod alert_messages;
+mod backlog;
 mod deliverer;
 mod lane;
 mod message;
 pub mod options;
 mod problem_messages;
-mod queues;
 mod request;
 mod response;
 mod template;

@@ -76,8 +76,8 @@ pub fn shown(view: &dyn ReadView, integration: &str) -> Result<Vec<(String, Valu
         Watch::Database(name) => format!("DATABASE {name}"),
     });
     let values: [(&str, Option<Value>); 7] = [
-        ("events", (!events.is_empty()).then(|| events.into())),
-        ("group_interval", options.interval_ms().map(|ms| duration_text(ms).into())),
+        ("events", Some(events.into())),
+        ("group_interval", Some(duration_text(options.interval_ms()).into())),
         ("body_template", options.body_template.as_deref().map(Value::from)),
         ("secret", options.secret.as_ref().map(|_| MASK.into())),
         ("watch", watch.map(Value::from)),

@@ -57,8 +57,7 @@ fn test_message(integration: &str, time_ms: UnixMillis, is_resolution: bool) -> 
         time_ms,
         is_resolution,
         is_warning: true,
-        fields: Vec::new(),
-        items: vec![json!({"message": headline})],
+        item: json!({"message": headline}),
         headline,
         lines: Vec::new(),
     }

@@ -3,7 +3,6 @@
 use stevedore_jobs::keyed::waits_for_held_files;
 use stevedore_pipes::keyed_status::{Health, WITHHELD};
 use stevedore_state::accounts::Object;
-use stevedore_state::alerts::Sender;
 use stevedore_state::copied_directory::copied_directory;
 use stevedore_state::keyed::KeyedTable;
 use stevedore_state::{external_catalogs, problems, streams};
@@ -17,10 +16,6 @@ use crate::problem::ProblemKind;
 use crate::target::Target;
 
 const RETENTION_BLOCKED: &str = "retention_blocked";
-
-pub(super) fn with_alert(finding: Finding, keyed: &KeyedTable) -> Finding {
-    finding.sent_by(Sender::KeyedTable(keyed.table), keyed.options.error_integration.as_ref())
-}
 
 fn guarded(finding: Finding, keyed: &KeyedTable) -> Finding {
     finding.guarded(Privilege::Select, Object::Table(keyed.definition.change_table), WITHHELD)
@@ -73,8 +68,7 @@ impl Check<'_> {
             .with_remedy(if needs_rebuild { Some(format!("{refresh} FULL")) } else { remedy.clone() })
             .since(failure.since_ms)
             .latest(failure.last_ms)
-            .delayed(Delay::Short)
-            .already_raised(keyed.options.error_integration.as_ref());
+            .delayed(Delay::Short);
             if failure.error.kind() != ErrorKind::PermissionDenied {
                 finding = guarded(finding, keyed);
             }
@@ -83,7 +77,7 @@ impl Check<'_> {
         } else if self.lacks_workers(warehouse) && lag_ms > keyed.options.max_delay_ms() {
             let finding = self.no_workers(target, ProblemKind::RefreshFailing, warehouse, true);
             explanation = Some(finding.key());
-            self.report(with_alert(finding, keyed));
+            self.report(finding);
         }
         if lag_ms > keyed.options.max_delay_ms().saturating_add_signed(SLACK_MS) {
             let cause = format!("a change has waited for {}", format_duration(lag_ms.cast_signed()));
@@ -93,7 +87,7 @@ impl Check<'_> {
                 .latest(status.pending_since_ms)
                 .delayed(Delay::Extended)
                 .explained_by(explanation);
-            self.report(with_alert(finding, keyed));
+            self.report(finding);
         }
         Ok(())
     }
@@ -114,7 +108,7 @@ impl Check<'_> {
             .with_remedy(self.facts.keyed_replacements.get(&keyed.table).cloned())
             .since(successor.since_ms)
             .acknowledgeable(successor.since_ms.unsigned_abs());
-        self.report(with_alert(finding, keyed));
+        self.report(finding);
         Ok(())
     }
 }

@@ -5,7 +5,6 @@ use stevedore_parser::legacy::require_current;
 use stevedore_pipes::fixes::{fixes_of, is_held_for_change};
 use stevedore_pipes::pace::max_listing_interval_ms;
 use stevedore_pipes::pipe_status::{PipeState, WITHHELD, blockers, current_warehouse};
-use stevedore_state::alerts::Sender;
 use stevedore_state::pipes::{
     self, ALERT_AT_ATTEMPT, FileState, Origin, Pipe, PipeDefinition, PipeFile, Progress,
 };
@@ -57,15 +56,8 @@ impl PipeCheck {
         )
     }
 
-    /// For the errors whose commands raise an alert.
     fn failure(&self, code: &str, kind: ProblemKind, cause: String) -> Finding {
-        self.guarded(code, kind, cause)
-            .latest(self.progress.last_error.as_ref().map(|(on_ms, _)| *on_ms))
-            .already_raised(self.pipe.definition.error_integration.as_ref())
-    }
-
-    fn with_alert(&self, finding: Finding) -> Finding {
-        finding.sent_by(Sender::Pipe(self.pipe.name.clone()), self.pipe.definition.error_integration.as_ref())
+        self.guarded(code, kind, cause).latest(self.progress.last_error.as_ref().map(|(on_ms, _)| *on_ms))
     }
 
     fn name_of<'a>(&self, file: &'a PipeFile) -> &'a str {
@@ -114,11 +106,7 @@ impl Check<'_> {
             }
             let check = PipeCheck { target: Target::from_pipe(&pipe), pipe, progress, pending };
             if let Err(error) = require_current(&legacy::pipe_definition(self.view, &check.pipe)?.statement) {
-                self.report(check.with_alert(outdated_sql::finding(
-                    &check.target,
-                    ProblemKind::Stalled,
-                    &error,
-                )));
+                self.report(outdated_sql::finding(&check.target, ProblemKind::Stalled, &error));
                 continue;
             }
             if check.pipe.definition.is_paused {
@@ -172,12 +160,7 @@ impl Check<'_> {
                 PipeState::NoWorkers => {
                     let warehouse = current_warehouse(self.view, pipe, progress)?;
                     let has_work = progress.batch.is_some();
-                    check.with_alert(self.no_workers(
-                        &check.target,
-                        ProblemKind::Stalled,
-                        &warehouse,
-                        has_work,
-                    ))
+                    self.no_workers(&check.target, ProblemKind::Stalled, &warehouse, has_work)
                 }
                 PipeState::IntegrationDisabled => {
                     let source =
@@ -186,7 +169,7 @@ impl Check<'_> {
                         .with_remedy(format!("ALTER NOTIFICATION INTEGRATION {source} SET ENABLED = TRUE"))
                 }
                 PipeState::IntegrationError => {
-                    check.with_alert(check.guarded("events_unavailable", ProblemKind::Stalled, cause))
+                    check.guarded("events_unavailable", ProblemKind::Stalled, cause)
                 }
                 _ if is_stalled => continue,
                 _ => {
@@ -244,7 +227,7 @@ impl Check<'_> {
             // While the file at fault is retried, its failure is still to be announced.
             let is_retrying = check.progress.count(FileState::Retrying) > 0;
             let delay = if is_retrying { Delay::Indefinite } else { Delay::Short };
-            self.report(check.with_alert(finding.since(file.received_on_ms).delayed(delay)));
+            self.report(finding.since(file.received_on_ms).delayed(delay));
         }
         if check.pending.iter().any(is_retried) {
             self.leave_undecided(&check.target, &[FILES_FAILED, DELIVERY_HELD]);
@@ -290,7 +273,7 @@ impl Check<'_> {
             .acknowledgeable(file.received_on_ms.unsigned_abs())
             .delayed(if is_for_producer { Delay::Long } else { Delay::Extended })
             .explained_by(self.found(&check.target.subject, explanations));
-        self.report(check.with_alert(finding));
+        self.report(finding);
     }
 
     fn overdue_listing(&mut self, check: &PipeCheck) -> Result<()> {
@@ -310,7 +293,7 @@ impl Check<'_> {
                 .since(since_ms)
                 .delayed(Delay::Extended)
                 .explained_by(self.found(&check.target.subject, &[STALLED]));
-            self.report(check.with_alert(finding));
+            self.report(finding);
         }
         Ok(())
     }
@@ -324,7 +307,6 @@ impl Check<'_> {
                 .since(since_ms)
                 .acknowledgeable(since_ms.unsigned_abs())
                 .delayed(Delay::Short)
-                .already_raised(check.pipe.definition.error_integration.as_ref())
                 .explained_by(self.found(&check.target.subject, &[STALLED]));
             self.report(finding);
         }

@@ -1,4 +1,4 @@
-//! The problems of streams. They have no ERROR_INTEGRATION, so the tasks that consume them send their alerts.
+//! The problems of streams. They have no ERROR_INTEGRATION, so those of the tasks that consume them receive them.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use stevedore_state::tasks::Task;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Result, quote};
 
-use super::tasks::{self, with_alert};
+use super::tasks;
 use super::{Check, PAUSE_LIMIT_MS, SLACK_MS, TABLE_REPLACED};
 use crate::finding::{Delay, Finding, format_duration};
 use crate::inspector::StreamBacklog;
@@ -65,12 +65,12 @@ impl Check<'_> {
             let name = (target.database.clone().unwrap_or_default(), target.name.clone());
             let consumers = all_consumers.get(&name).map_or(&[][..], Vec::as_slice);
             if let Some(finding) = broken {
-                let sender =
-                    consumers.iter().find(|task| task.started && task.definition.error_integration.is_some());
-                self.report(match sender {
-                    Some(task) => with_alert(finding, task),
-                    None => finding,
-                });
+                self.report(
+                    consumers
+                        .iter()
+                        .filter(|task| task.started)
+                        .fold(finding, |finding, task| finding.involving(task)),
+                );
             }
             if let Some(finding) =
                 waits_since_ms.and_then(|since_ms| self.backlog(&target, since_ms, consumers, all_tasks))
@@ -170,7 +170,7 @@ impl Check<'_> {
             None => {
                 let task = chain.consumer;
                 let cause = format!("{waiting}, although task '{}' should have consumed them", task.name);
-                with_alert(behind(cause), task)
+                behind(cause).involving(task)
             }
         };
         let of_task = |task: &Task| self.found(&Subject::Task(task.name.clone()), tasks::CODES);

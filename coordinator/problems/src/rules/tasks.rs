@@ -3,7 +3,6 @@
 use stevedore_bind::legacy;
 use stevedore_scripts::streams::stream_problem;
 use stevedore_scripts::triggers::why_blocked;
-use stevedore_state::alerts::Sender;
 use stevedore_state::tasks::{self, RunState, Task};
 use stevedore_types::{ErrorKind, Result};
 
@@ -23,10 +22,6 @@ pub(super) const CODES: &[&str] =
 const SLOWDOWN_LIMIT: i64 = 3;
 const COMPARED_RUNS: usize = 50;
 
-pub(super) fn with_alert(finding: Finding, task: &Task) -> Finding {
-    finding.sent_by(Sender::Task(task.name.clone()), task.definition.error_integration.as_ref())
-}
-
 fn resume(task: &Target) -> String {
     format!("ALTER TASK {} RESUME", task.sql_name)
 }
@@ -37,28 +32,25 @@ impl Check<'_> {
         for task in all {
             let target = Target::from_task(task);
             if let Some(error) = legacy::task_suspension(self.view, task)? {
-                self.report(with_alert(outdated_sql::finding(&target, ProblemKind::Failing, &error), task));
+                self.report(outdated_sql::finding(&target, ProblemKind::Failing, &error));
                 continue;
             }
             self.failed_run(task, &target)?;
             if task.live.is_some() && self.lacks_workers(&task.definition.warehouse) {
                 let finding =
                     self.no_workers(&target, ProblemKind::Failing, &task.definition.warehouse, true);
-                self.report(with_alert(finding, task));
+                self.report(finding);
             }
             if let Some(finding) = self.blocked(task, &target, all)? {
-                self.report(with_alert(finding, task));
+                self.report(finding);
             }
             if let Some(finding) = self.overdue_run(task, &target)? {
-                self.report(with_alert(
-                    finding.explained_by(self.found(&target.subject, &[NO_WORKERS])),
-                    task,
-                ));
+                self.report(finding.explained_by(self.found(&target.subject, &[NO_WORKERS])));
             }
             // Parsing the body is the largest cost of this rule.
             if may_have_streams && let Some(cause) = stream_problem(self.view, task) {
                 let finding = Finding::new(&target, STREAM_MISUSED, ProblemKind::Failing, cause);
-                self.report(with_alert(finding.acknowledgeable(0), task));
+                self.report(finding.acknowledgeable(0));
             }
         }
         Ok(())
@@ -86,8 +78,7 @@ impl Check<'_> {
             .since(failed_on_ms)
             .latest(failed_on_ms)
             .acknowledgeable(run.as_ref().map_or(0, |run| run.number.0))
-            .delayed(if is_outage { Delay::Extended } else { Delay::None })
-            .already_raised(task.definition.error_integration.as_ref());
+            .delayed(if is_outage { Delay::Extended } else { Delay::None });
         self.report(Finding { cause: Cause::FailedRun { run: run.map(Box::new), suffix }, ..finding });
         Ok(())
     }

@@ -2,21 +2,20 @@
 
 use std::collections::HashMap;
 
-use stevedore_state::alerts::Kind;
+use stevedore_state::alerts::{Kind, Sender};
 use stevedore_state::ledger::{FileLoad, StoreLedger, TableLedger, ledger_entry};
 use stevedore_state::pipes::{self, FileState};
 use stevedore_state::problems::{self, ProblemKey, Subject};
 use stevedore_state::warnings::Warning;
-use stevedore_state::{catalog, keyed};
+use stevedore_state::{catalog, tasks};
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::uploaded_file::upload_prefix;
 
 use super::Check;
-use super::keyed::with_alert;
 use super::pipes::{DELIVERY_HELD, FILES_FAILED, STALLED};
 use super::tasks::FAILED as TASK_FAILED;
-use crate::finding::{Cause, Delay, Finding};
+use crate::finding::{Cause, Delay, Finding, Involved};
 use crate::problem::ProblemKind;
 use crate::warning_summaries::{self, Summary};
 
@@ -123,8 +122,7 @@ impl Check<'_> {
             .since(summary.first_ms)
             .latest(last.time_ms)
             .acknowledgeable(summary.occurrence)
-            .delayed(Delay::None)
-            .already_raised(last.alerted.as_ref());
+            .delayed(Delay::None);
         if let Some((pipe, _)) = &last.pipe
             && is_about_unloaded_file(last)
         {
@@ -136,12 +134,28 @@ impl Check<'_> {
         if let Some(name) = &last.failed_task {
             finding = finding.explained_by(self.found(&Subject::Task(name.clone()), &[TASK_FAILED]));
         }
-        if last.code == Code::OUTDATED_CHANGES
-            && let Some(keyed) = keyed::keyed_table(self.view, last.table)?
-        {
-            finding = with_alert(finding, &keyed);
+        for own in &summary.last_by_loader {
+            let Some(sender) = self.loader(own)? else { continue };
+            let last = own.clone().without_stream_names();
+            let own_summary = Summary { last, last_by_loader: Vec::new(), ..summary };
+            finding
+                .involved
+                .push(Involved { sender, own_cause: Some(Cause::Warnings(Box::new(own_summary))) });
         }
         self.report(Finding { cause: Cause::Warnings(Box::new(summary)), ..finding });
         Ok(())
+    }
+
+    /// The pipe or task that ran the load, unless another one has taken its name.
+    fn loader(&self, warning: &Warning) -> Result<Option<Sender>> {
+        Ok(match (&warning.pipe, &warning.task) {
+            (Some((id, name)), _) => pipes::pipe(self.view, name)?
+                .filter(|pipe| pipe.id == *id)
+                .map(|pipe| Sender::Pipe(pipe.name)),
+            (None, Some((id, name))) => tasks::task(self.view, name)?
+                .filter(|task| task.id == *id)
+                .map(|task| Sender::Task(task.name)),
+            (None, None) => None,
+        })
     }
 }

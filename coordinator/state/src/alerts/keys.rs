@@ -15,6 +15,11 @@ pub(super) fn options(integration: &str) -> Key {
     Key::new(b"Ni").text(integration)
 }
 
+/// The prefixes of all the following keys.
+pub(super) fn queues() -> [Key; 4] {
+    [b"Nn", b"Nd", b"No", b"Nw"].map(|tag| Key::new(tag))
+}
+
 pub(super) fn last_group() -> Key {
     Key::new(b"Nn")
 }
@@ -27,11 +32,7 @@ pub(super) fn outbox(sender: &Sender) -> Key {
     of_sender(Key::new(b"No"), sender)
 }
 
-/// The senders whose outboxes have groups.
-pub(super) fn waiting_senders() -> Key {
-    Key::new(b"Nw")
-}
-
+/// Exists while the sender's outbox has groups.
 pub(super) fn waiting(sender: &Sender) -> Key {
-    of_sender(waiting_senders(), sender)
+    of_sender(Key::new(b"Nw"), sender)
 }

@@ -1,8 +1,8 @@
-//! The alerts of keyed tables, and of pipes and tasks whose webhooks have EVENTS or GROUP_INTERVAL. Feature level 3.
+//! What webhooks receive, and the objects that name one in ERROR_INTEGRATION.
 //!
-//! The command that causes an alert also stores it, so a change of leader loses none. Repeats join a group until the leader seals
-//! and sends it, which bounds the state while a webhook is down. Other webhooks receive each failure separately, from the queues
-//! of [`pipes::alerts`] and [`tasks::notifications`].
+//! Up to feature level 6, the commands of such an object also queued alerts: in groups (`outbox`, `store`), or one by one
+//! (`pipes::alerts`, `tasks::alerts`). Nothing reads those queues. Their code only replays released logs, so it never changes,
+//! and the migration to level 7 deletes their records.
 
 mod keys;
 mod options;
@@ -17,9 +17,9 @@ use stevedore_types::ids::TableId;
 
 pub(crate) use self::options::set_options;
 pub use self::options::{AlertOptions, Watch, options};
-pub use self::outbox::Group;
-pub use self::store::{details, due_groups, senders_with_alerts};
-pub(crate) use self::store::{end, forget, on_failed_refresh, on_warning, prolong, raise, resolve, seal};
+pub(crate) use self::store::{
+    delete_queues, end, forget, has_queues, on_failed_refresh, on_warning, prolong, raise, resolve, seal,
+};
 use crate::accounts::sponsors::{Reference, ReferenceKind};
 use crate::pipes::AlertKind;
 use crate::tasks::Run;
@@ -50,13 +50,6 @@ impl Sender {
                 _ => None,
             },
         })
-    }
-
-    pub fn name(&self, view: &dyn ReadView) -> Result<String> {
-        match self {
-            Self::Pipe(name) | Self::Task(name) => Ok(name.clone()),
-            Self::KeyedTable(table) => keyed::full_name(view, *table),
-        }
     }
 
     pub fn reference(&self) -> Reference {
@@ -105,7 +98,7 @@ impl Kind {
 /// One occurrence in a message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Detail {
+pub(crate) enum Detail {
     FailedFile { name: String, error: String },
     Stalled { error: String },
     Idle { since_ms: UnixMillis },
@@ -115,7 +108,7 @@ pub enum Detail {
 }
 
 impl Detail {
-    pub fn of_pipe(alert: &AlertKind) -> (Kind, Vec<Self>) {
+    pub(crate) fn of_pipe(alert: &AlertKind) -> (Kind, Vec<Self>) {
         match alert.clone() {
             AlertKind::FilesFailed(files) => (
                 Kind::FailedFiles,

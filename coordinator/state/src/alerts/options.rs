@@ -1,4 +1,4 @@
-//! Which alerts a webhook receives, how often, and in which form.
+//! Which problems a webhook receives, how often, and in which form.
 
 use std::collections::BTreeSet;
 
@@ -46,21 +46,27 @@ impl AlertOptions {
         ("RECOVERIES", Kind::Recoveries),
     ];
 
-    /// `None` if the webhook receives each failure separately, and nothing else.
-    pub fn interval_ms(&self) -> Option<u64> {
-        let is_grouped = !self.events.is_empty() || self.watch.is_some();
-        self.group_interval_ms.or(is_grouped.then_some(DEFAULT_GROUP_INTERVAL_MS))
+    /// A problem that recurs is announced at most once in this time.
+    pub fn interval_ms(&self) -> u64 {
+        self.group_interval_ms.unwrap_or(DEFAULT_GROUP_INTERVAL_MS)
     }
 
-    /// With WATCH, the default of EVENTS is ALL.
+    /// The default of EVENTS is ALL.
     pub fn receives(&self, kind: Kind) -> bool {
-        let is_optional = Self::EVENTS.iter().any(|(_, event)| *event == kind);
-        !is_optional || self.events.contains(&kind) || (self.events.is_empty() && self.watch.is_some())
+        self.events.is_empty() || self.events.contains(&kind) || is_failure(kind)
     }
 
+    /// The rule of the queues, whose default without WATCH was to group nothing, and with only GROUP_INTERVAL only failures.
     pub(super) fn receives_groups_of(&self, kind: Kind) -> bool {
-        self.receives(kind) && self.interval_ms().is_some()
+        if self.events.is_empty() && self.watch.is_none() {
+            return self.group_interval_ms.is_some() && is_failure(kind);
+        }
+        self.receives(kind)
     }
+}
+
+fn is_failure(kind: Kind) -> bool {
+    AlertOptions::EVENTS.iter().all(|(_, event)| *event != kind)
 }
 
 pub fn options(view: &dyn ReadView, integration: &str) -> Result<AlertOptions> {

@@ -1,13 +1,13 @@
-//! Raises, resolves and removes alerts.
+//! Raises, resolves and removes queued alerts, up to feature level 6.
 
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
 
-use super::outbox::{Outbox, Topic};
-use super::{AlertOptions, Detail, Group, Kind, Sender, keys, options};
+use super::outbox::{Group, Outbox, Topic};
+use super::{AlertOptions, Detail, Kind, Sender, keys, options};
 use crate::keyed::KeyedTable;
-use crate::keys::{read, read_all};
+use crate::keys::{read, scan_all};
 use crate::view::ReadView;
 use crate::warnings::Warning;
 use crate::write_set::WriteSet;
@@ -16,17 +16,24 @@ use crate::{pipes, tasks};
 /// Further alerts of a group are only counted.
 const MAX_DETAILS: usize = 50;
 
-pub fn senders_with_alerts(view: &dyn ReadView) -> Result<Vec<Sender>> {
-    read_all(view, &keys::waiting_senders())
+pub(crate) fn has_queues(writes: &WriteSet<'_>) -> Result<bool> {
+    Ok(writes.level()? <= 6)
 }
 
-/// The groups that may be sent now, in any order. Each must be sealed first.
-pub fn due_groups(view: &dyn ReadView, sender: &Sender, now_ms: UnixMillis) -> Result<Vec<Group>> {
-    let interval_ms = options_of(view, sender)?.interval_ms().unwrap_or_default();
-    Ok(outbox(view, sender)?.due(interval_ms, now_ms))
+/// The problems that are still open are announced instead.
+pub(crate) fn delete_queues(writes: &mut WriteSet<'_>) -> Result<()> {
+    let mut prefixes = Vec::from(keys::queues());
+    prefixes.push(crate::keys::notifications());
+    prefixes.extend(pipes::pipes(writes.view())?.iter().map(|pipe| pipes::keys::alerts(pipe.id)));
+    for prefix in prefixes {
+        for (key, _) in scan_all(writes.view(), &prefix)? {
+            writes.delete(key);
+        }
+    }
+    Ok(())
 }
 
-pub fn details(view: &dyn ReadView, group: u64) -> Result<Vec<Detail>> {
+fn details(view: &dyn ReadView, group: u64) -> Result<Vec<Detail>> {
     Ok(read(view, &keys::details(group))?.unwrap_or_default())
 }
 
@@ -60,7 +67,7 @@ pub(crate) fn raise(
     kind: Kind,
     new: Vec<Detail>,
 ) -> Result<bool> {
-    if !options_of(writes.view(), sender)?.receives_groups_of(kind) {
+    if !has_queues(writes)? || !options_of(writes.view(), sender)?.receives_groups_of(kind) {
         return Ok(false);
     }
     add(writes, sender, kind, new)?;
@@ -70,7 +77,8 @@ pub(crate) fn raise(
 /// Tells any webhook, once until the table recovers.
 pub(crate) fn on_failed_refresh(writes: &mut WriteSet<'_>, keyed: &KeyedTable, error: String) -> Result<()> {
     let sender = Sender::KeyedTable(keyed.table);
-    if keyed.options.error_integration.is_none()
+    if !has_queues(writes)?
+        || keyed.options.error_integration.is_none()
         || outbox(writes.view(), &sender)?.unresolved.contains_key(&Kind::Stalled)
     {
         return Ok(());
@@ -116,13 +124,11 @@ fn add_details(writes: &mut WriteSet<'_>, group: &mut Group, new: Vec<Detail>) -
 
 /// The pipe or task that ran the load of a warning, and the kind of its alert. `None` if there is no alert.
 fn alert_of(view: &dyn ReadView, warning: &Warning) -> Result<Option<(Sender, Kind)>> {
-    const WARNINGS_UP_TO_LEVEL_6: [Code; 4] =
+    const FORMER_WARNINGS: [Code; 4] =
         [Code::PADDED_FIELDS, Code::UNMATCHED_DIRECTORY, Code::MISSING_NESTED_FIELDS, Code::OTHER_TIMEZONE];
     let kind = match Kind::of_code(&warning.code) {
         Some(kind) => kind,
-        None if WARNINGS_UP_TO_LEVEL_6.contains(&warning.code) && crate::level::feature_level(view)? <= 6 => {
-            Kind::Warnings
-        }
+        None if FORMER_WARNINGS.contains(&warning.code) => Kind::Warnings,
         None => return Ok(None),
     };
     let sender = match (&warning.pipe, warning.job) {
@@ -131,7 +137,7 @@ fn alert_of(view: &dyn ReadView, warning: &Warning) -> Result<Option<(Sender, Ki
         (Some((id, name)), _) => {
             pipes::pipe(view, name)?.filter(|pipe| pipe.id == *id).map(|pipe| Sender::Pipe(pipe.name))
         }
-        (None, Some(job)) => tasks::alerts::sender_of_job(view, job)?,
+        (None, Some(job)) => tasks::alerts::run_of_job(view, job)?.map(|run| Sender::Task(run.name)),
         (None, None) => None,
     };
     Ok(sender.map(|sender| (sender, kind)))

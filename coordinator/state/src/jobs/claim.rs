@@ -182,18 +182,6 @@ pub struct ClaimRule {
 }
 
 impl ClaimRule {
-    /// Returns the outcome of claiming a file with this resolved ledger entry, for a COPY that has already claimed `taken`
-    /// files.
-    pub fn outcome(self, entry: &LedgerEntry, version: &FileVersion, taken: u32) -> ClaimOutcome {
-        self.decide(
-            None,
-            VersionStatus::after(entry.loaded_by.as_ref(), version),
-            &entry.claims,
-            version,
-            taken,
-        )
-    }
-
     /// FORCE loads regardless of the ledger, and adds its claim to the existing ones. With ON_CHANGE = REPLACE, it only reloads
     /// files that are already loaded.
     pub fn needs_status(self, on_change: Option<OnChange>) -> bool {

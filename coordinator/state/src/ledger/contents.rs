@@ -22,7 +22,7 @@ use crate::view::ReadView;
 use crate::write_set::WriteSet;
 
 /// The feature level of the second index, of partial checksums, and of the search for copies after a load.
-pub const CHECKSUM_LEVEL: u32 = 6;
+pub(crate) const CHECKSUM_LEVEL: u32 = 6;
 /// The originals examined for one digest.
 const MAX_CANDIDATES: usize = 16;
 /// The entries examined for one size, if their digests cannot be compared.

@@ -10,7 +10,7 @@ use crate::accounts::{Object, sponsors};
 use crate::catalog::{self, external, imports, views};
 use crate::tasks::Schedule;
 use crate::write_set::{Outcome, WriteSet};
-use crate::{keys, legacy, pipes, rules_upgrade, tasks};
+use crate::{alerts, keys, legacy, pipes, rules_upgrade, tasks};
 
 /// Runs the migrations between the state's level and `level`.
 pub(crate) fn run(writes: &mut WriteSet<'_>, level: u32) -> Outcome<()> {
@@ -27,6 +27,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, level: u32) -> Outcome<()> {
     if reached.contains(&rules_upgrade::LEVEL) {
         migrate_table_options(writes)?;
         migrate_schedules(writes)?;
+        alerts::delete_queues(writes)?;
     }
     Ok(())
 }

@@ -1,31 +1,29 @@
-//! Alerts that have yet to be delivered to a pipe's ERROR_INTEGRATION.
+//! The queued alerts of a pipe, up to feature level 6: see [`crate::alerts`].
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 
 use super::progress::Changes;
-use super::{FileState, PipeId, keys};
-use crate::alerts::{Detail, Kind, Sender, raise, resolve};
+use super::{FileState, keys};
+use crate::alerts::{Detail, Kind, Sender, has_queues, raise, resolve};
 use crate::jobs::Job;
-use crate::keys::read_all;
-use crate::view::ReadView;
 
 /// While this many alerts of a pipe are undelivered, further ones are dropped.
 const MAX_ALERTS: usize = 100;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Alert {
+struct Alert {
     /// Unique within the pipe.
-    pub number: u64,
-    pub integration: String,
-    pub created_on_ms: UnixMillis,
-    pub kind: AlertKind,
+    number: u64,
+    integration: String,
+    created_on_ms: UnixMillis,
+    kind: AlertKind,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum AlertKind {
+pub(crate) enum AlertKind {
     /// Names and errors.
     FilesFailed(Vec<(String, String)>),
     Stalled {
@@ -36,14 +34,12 @@ pub enum AlertKind {
     },
 }
 
-/// Oldest first.
-pub fn alerts(view: &dyn ReadView, pipe: PipeId) -> Result<Vec<Alert>> {
-    read_all(view, &keys::alerts(pipe))
-}
-
 impl Changes<'_, '_> {
     /// A command raises at most one alert.
     pub(super) fn alert(&mut self, kind: AlertKind) -> Result<()> {
+        if !has_queues(self.writes)? {
+            return Ok(());
+        }
         let Some(integration) = self.pipe.definition.error_integration.clone() else { return Ok(()) };
         let (group_kind, details) = Detail::of_pipe(&kind);
         if raise(self.writes, &Sender::Pipe(self.pipe.name.clone()), group_kind, details)? {

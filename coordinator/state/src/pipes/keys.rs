@@ -35,7 +35,7 @@ pub(super) fn details(pipe: PipeId) -> Key {
     Key::new(b"i").u64(pipe.0)
 }
 
-pub(super) fn alerts(pipe: PipeId) -> Key {
+pub(crate) fn alerts(pipe: PipeId) -> Key {
     details(pipe).u8(b'a')
 }
 

@@ -14,7 +14,7 @@ mod dismissal;
 mod files;
 mod fixes;
 mod format_answers;
-mod keys;
+pub(crate) mod keys;
 mod listing_pace;
 mod progress;
 mod reload;
@@ -31,7 +31,7 @@ use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 pub use self::accepted_files::{acceptance, all_accepted, has_accepted_files};
-pub use self::alerts::{Alert, AlertKind, alerts};
+pub(crate) use self::alerts::AlertKind;
 pub use self::baseline::baseline_pages;
 pub use self::baseline::{Baseline, baseline_hashes};
 pub use self::batch::{BatchFile, BatchTotals, batch_files};

@@ -40,7 +40,7 @@ pub struct Progress {
     pub last_load: Option<(UnixMillis, String)>,
     pub last_error: Option<(UnixMillis, String)>,
     pub(super) last_arrival_ms: UnixMillis,
-    pub is_idle_reported: bool,
+    pub(super) is_idle_reported: bool,
     /// The files and rows of recent batches, by the start of their step.
     pub(super) recent: BTreeMap<UnixMillis, (u64, u64)>,
     /// The ended jobs that have not expired, and their files.

@@ -27,9 +27,9 @@ pub struct Notice {
     pub remedy: Option<String>,
     /// For a problem about failed files, how many there are.
     pub failed_files: u64,
-    /// The kind of alert that is closest to the problem.
+    /// What EVENTS selected it by.
     pub kind: Kind,
-    /// Set if the webhook is the ERROR_INTEGRATION of this object. It then receives the message types of that object's alerts.
+    /// Set if the webhook receives it as the ERROR_INTEGRATION of this object, which then needs USAGE on it.
     pub sender: Option<Sender>,
 }
 
@@ -59,6 +59,11 @@ impl Announcement {
         self.unsent_phase().is_none() && failed_files > self.notice.failed_files
     }
 
+    /// The time of the event that the message reports.
+    pub fn time_ms(&self, phase: Phase) -> UnixMillis {
+        self.resolved_on_ms.filter(|_| phase == Phase::Resolved).unwrap_or(self.announced_on_ms)
+    }
+
     /// The message to send next, if any.
     pub fn unsent_phase(&self) -> Option<Phase> {
         if self.is_opening_sent { self.resolved_on_ms.map(|_| Phase::Resolved) } else { Some(Phase::Opened) }
@@ -80,14 +85,10 @@ pub fn announcement(view: &dyn ReadView, integration: &str, problem: u64) -> Res
     read(view, &keys::announcement(integration, problem))
 }
 
-/// The oldest problems for which the webhook has a message to receive.
-pub fn unsent_announcements(
-    view: &dyn ReadView,
-    integration: &str,
-    limit: usize,
-) -> Result<Vec<Announcement>> {
+/// The problems for which the webhook has a message to receive, oldest first.
+pub fn unsent_announcements(view: &dyn ReadView, integration: &str) -> Result<Vec<Announcement>> {
     let mut found = Vec::new();
-    for (key, _) in view.scan(&keys::all_unsent(integration), None, limit)? {
+    for (key, _) in scan_all(view, &keys::all_unsent(integration))? {
         found.extend(announcement(view, integration, last_u64(&key)?)?);
     }
     Ok(found)

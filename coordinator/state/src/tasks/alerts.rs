@@ -1,4 +1,4 @@
-//! The alerts that a task's runs raise and resolve.
+//! The task whose run has started a job, and the queued alerts of runs up to feature level 6: see [`crate::alerts`].
 
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
@@ -25,10 +25,11 @@ fn sender_of(view: &dyn ReadView, run: &Run) -> Result<Option<Sender>> {
         .map(|task| Sender::Task(task.name)))
 }
 
-pub(crate) fn sender_of_job(view: &dyn ReadView, job: JobId) -> Result<Option<Sender>> {
+/// `None` if no run has started the job, or its task was dropped.
+pub(crate) fn run_of_job(view: &dyn ReadView, job: JobId) -> Result<Option<Run>> {
     for number in live_task_runs(view)? {
         if let Some(run) = task_run(view, number)?.filter(|run| job_ids(run).any(|id| id == job)) {
-            return sender_of(view, &run);
+            return Ok(sender_of(view, &run)?.map(|_| run));
         }
     }
     Ok(None)
@@ -36,6 +37,9 @@ pub(crate) fn sender_of_job(view: &dyn ReadView, job: JobId) -> Result<Option<Se
 
 /// For a run that has just ended, and that its task still names.
 pub(super) fn after_run(writes: &mut WriteSet<'_>, run: &Run, reports_suspension: bool) -> Result<()> {
+    if !alerts::has_queues(writes)? {
+        return Ok(());
+    }
     let Some(integration) = run.definition.error_integration.clone() else { return Ok(()) };
     let has_timed_out = run.error.as_ref().is_some_and(|error| error.has_code(&Code::STATEMENT_TIMEOUT));
     // A user who cancels a run knows about it, but may not expect the task to stop.

@@ -247,9 +247,9 @@ pub struct Webhook {
     pub authorization_header: Option<Sealed>,
 }
 
-/// A pending failure notification.
+/// The queued alert of a failed run, up to feature level 6.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Notification {
+pub(crate) struct Notification {
     /// The run that failed.
     pub run: TaskRun,
     /// The integration to send it to.

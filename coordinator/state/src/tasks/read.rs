@@ -4,7 +4,7 @@ use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::TaskRun;
 
-use super::{Notification, NotificationIntegration, Run, Task};
+use super::{NotificationIntegration, Run, Task};
 use crate::keys;
 use crate::view::ReadView;
 
@@ -68,12 +68,4 @@ pub fn integration(view: &dyn ReadView, name: &str) -> Result<Option<Notificatio
 /// All notification integrations, sorted by name.
 pub fn integrations(view: &dyn ReadView) -> Result<Vec<NotificationIntegration>> {
     keys::read_all(view, &keys::integrations())
-}
-
-/// Pending failure notifications, oldest first.
-pub fn notifications(view: &dyn ReadView, limit: usize) -> Result<Vec<Notification>> {
-    view.scan(&keys::notifications(), None, limit)?
-        .iter()
-        .map(|(key, value)| keys::decode(key, value))
-        .collect()
 }

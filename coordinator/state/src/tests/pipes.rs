@@ -1,4 +1,4 @@
-//! Pipes: file records under concurrent announcements, batches, alerts, and the limits that keep their state small.
+//! Pipes: file records under concurrent announcements, batches, and the limits that keep their state small.
 
 use super::*;
 use crate::pipes::{self, *};
@@ -54,10 +54,6 @@ fn fail(file: PipeFile, content: u64) -> PipeChange {
     put(PipeFile { state: FileState::Failed, attempts: 3, reason: "bad row".into(), observed, ..file })
 }
 
-fn stall(error: &str) -> PipeChange {
-    PipeChange::SetStall(Some(Stall { cause: StallCause::Execution, error: error.into() }))
-}
-
 fn end_batch(job: JobId) -> PipeChange {
     PipeChange::EndBatch { job, totals: BatchTotals { files: 1, missed_files: 1, ..BatchTotals::default() } }
 }
@@ -104,10 +100,6 @@ impl Fixture {
     fn due(&self, state: FileState, until_ms: i64) -> Vec<String> {
         let files = files_in_state(&self.world.state, self.pipe().id, state, until_ms, 10).unwrap();
         files.into_iter().map(|file| file.path).collect()
-    }
-
-    fn alerts(&self) -> Vec<AlertKind> {
-        alerts(&self.world.state, self.pipe().id).unwrap().into_iter().map(|alert| alert.kind).collect()
     }
 
     fn start_batch(&self, job: JobId) -> PipeChange {
@@ -282,49 +274,6 @@ fn jobs_with_many_files_expire_sooner() {
         p.apply(end_batch(job));
     }
     assert_eq!(p.expired_jobs(), [job_id(1)]);
-}
-
-#[test]
-fn a_failed_file_raises_one_alert_for_each_version() {
-    let mut p = Fixture::new();
-    for (content, alerts) in [(1, 1), (1, 1), (2, 2)] {
-        p.apply(events(["a"]));
-        p.apply(fail(p.file("a"), content));
-        assert_eq!(p.alerts(), vec![AlertKind::FilesFailed(vec![("a".into(), "bad row".into())]); alerts]);
-    }
-}
-
-#[test]
-fn a_stall_raises_one_alert_and_undelivered_alerts_are_limited() {
-    let mut p = Fixture::new();
-    for _ in 0..101 {
-        p.apply(stall("first"));
-        p.apply(stall("second"));
-        p.apply(PipeChange::SetStall(None));
-    }
-    assert_eq!(p.alerts(), vec![AlertKind::Stalled { error: "first".into() }; 100]);
-    let number = alerts(&p.world.state, p.pipe().id).unwrap()[0].number;
-    p.apply(PipeChange::EndAlert { number });
-    p.apply(stall("third"));
-    assert_eq!(p.alerts().pop(), Some(AlertKind::Stalled { error: "third".into() }));
-}
-
-#[test]
-fn each_idle_period_raises_one_alert() {
-    let definition = Fixture::new().pipe().definition;
-    let mut p = Fixture::with(PipeDefinition { idle_alert_after_ms: Some(100), ..definition });
-    let mut expected = Vec::new();
-    for name in ["a", "b"] {
-        let since_ms = p.world.now_ms;
-        p.apply(PipeChange::ReportIdle);
-        assert_eq!(p.alerts(), expected);
-        p.world.now_ms += 100;
-        p.apply(PipeChange::ReportIdle);
-        p.apply(PipeChange::ReportIdle);
-        expected.push(AlertKind::Idle { since_ms });
-        assert_eq!(p.alerts(), expected);
-        p.apply(events([name]));
-    }
 }
 
 #[test]

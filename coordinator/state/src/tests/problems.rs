@@ -37,7 +37,7 @@ fn open_and_announce(world: &mut World) {
 
 fn send_all(world: &mut World) -> Vec<(u64, Phase)> {
     let mut sent = Vec::new();
-    while let Some(next) = unsent_announcements(&world.state, "hook", 1).unwrap().pop() {
+    while let Some(next) = unsent_announcements(&world.state, "hook").unwrap().into_iter().next() {
         let (problem, phase) = (next.problem, next.unsent_phase().unwrap());
         twice(world, ProblemCommand::EndMessage { integration: "hook".into(), problem, phase });
         sent.push((problem, phase));

@@ -268,15 +268,9 @@ fn a_task_that_keeps_failing_is_suspended_and_told_of() {
     let task = world.task("t");
     assert_eq!((task.started, task.next_tick_ms, task.failures), (false, None, 2));
     assert!(task.last_suspended_on_ms.is_some());
-    let told = crate::tasks::notifications(&world.state, 10).unwrap();
-    assert_eq!(told.len(), 2);
     let in_use =
         world.refused(Command::Task(TaskCommand::DropIntegration { name: "hook".into(), if_exists: false }));
     assert!(in_use.to_string().contains("task 't' names it"), "{in_use}");
-    // A run with a pending notification is not trimmed.
-    world.ok(Command::Task(TaskCommand::EndNotification { run: told[0].run }));
-    world.ok(Command::Task(TaskCommand::TrimRuns { before_ms: i64::MAX, limit: 100 }));
-    assert_eq!(world.runs("t").iter().map(|run| run.number).collect::<Vec<_>>(), [told[1].run]);
     world.resume("t", Some(9_000));
     assert_eq!(world.task("t").failures, 0);
 }
@@ -308,7 +302,11 @@ fn a_cancelled_run_alerts_if_it_timed_out_or_suspends_its_task() {
         world.resume("t", Some(5_000));
         let run = world.started(execute("t", 1));
         world.end_run(run, end);
-        assert_eq!(crate::tasks::notifications(&world.state, 10).unwrap().len(), alerts, "{case}");
+        assert_eq!(
+            crate::keys::scan_all(&world.state, &crate::keys::notifications()).unwrap().len(),
+            alerts,
+            "{case}"
+        );
         assert_eq!(world.runs("t")[0].remark.is_some(), is_reported, "{case}");
     }
 }

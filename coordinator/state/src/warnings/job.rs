@@ -10,7 +10,6 @@ use stevedore_types::{Error, Result};
 use super::pending::{self, Finding, Findings};
 use super::store::{self, OncePer};
 use super::{FailedFile, MAX_PER_JOB, Warning};
-use crate::alerts::Sender;
 use crate::jobs::{self, FileStatus, FileStatusKind, Job, JobPhase, MAX_NOTES};
 use crate::pipes::{self, Pipe, PipeId};
 use crate::view::ReadView;
@@ -110,6 +109,7 @@ impl Draft {
             omitted: 0,
             failed_file: None,
             failed_task: None,
+            task: None,
             alerted: None,
             first_number: None,
         };
@@ -129,10 +129,13 @@ impl Draft {
         draft.blank.job = Some(job.id);
         if writes.level()? >= problems::LEVEL {
             draft.store = jobs::job_spec(writes.view(), job.id)?.and_then(|spec| spec.store);
-            if job.phase == JobPhase::Aborted
-                && let Some(Sender::Task(name)) = tasks::alerts::sender_of_job(writes.view(), job.id)?
-            {
-                draft.blank.failed_task = Some(name);
+            if let Some(run) = tasks::alerts::run_of_job(writes.view(), job.id)? {
+                if job.phase == JobPhase::Aborted {
+                    draft.blank.failed_task = Some(run.name.clone());
+                }
+                if !crate::alerts::has_queues(writes)? {
+                    draft.blank.task = Some((run.task, run.name));
+                }
             }
         }
         draft.awaits_store =

@@ -16,7 +16,7 @@ use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::StoreIdentity;
-use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::ids::{JobId, TableId, TaskId};
 
 pub use self::job::file_error_notes;
 pub(crate) use self::job::{publish_at_end, publish_late, publish_of_commit, publish_of_pipe};
@@ -57,9 +57,12 @@ pub struct Warning {
     /// The task whose run has failed with the load.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_task: Option<String>,
-    /// The webhook that has received it as an alert.
+    /// The task whose run has started the load. Feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub alerted: Option<String>,
+    pub task: Option<(TaskId, String)>,
+    /// The webhook for which an alert was queued, up to feature level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    alerted: Option<String>,
     /// The number that the warning about a lasting condition had before it was renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_number: Option<u64>,
@@ -100,11 +103,18 @@ impl Warning {
         } else if self.code == Code::APPEND_ONLY_STREAM {
             for (_, stream) in streams::streams_on(&**rights.view(), self.table)? {
                 if stream.append_only && !rights.sees(&Object::Stream(stream.id))? {
-                    self.message = "the consumers of append-only streams keep removed rows".to_owned();
+                    return Ok(self.without_stream_names());
                 }
             }
         }
         Ok(self)
+    }
+
+    pub fn without_stream_names(mut self) -> Self {
+        if self.code == Code::APPEND_ONLY_STREAM {
+            self.message = "the consumers of append-only streams keep removed rows".to_owned();
+        }
+        self
     }
 
     /// The code in `system.load_warnings`.

@@ -52,3 +52,5 @@ def webhook(sql: Sql, options: str = "") -> Iterator[Webhook]:
         address = f"TYPE = WEBHOOK ENABLED = TRUE WEBHOOK = (URL = '{server.url}')"
         sql(f"CREATE NOTIFICATION INTEGRATION {hook.name} {address} {options}")
         yield hook
+        # The resolutions of its problems would find no server, and that would be a problem too.
+        sql(f"ALTER NOTIFICATION INTEGRATION IF EXISTS {hook.name} SET ENABLED = FALSE")

@@ -31,7 +31,7 @@ impl Driver {
                     self.events.borrow_mut().push(name.clone());
                     Some(site.put(name, bytes))
                 };
-                oracle.deliver(name, *content, version, site.alerts().len());
+                oracle.deliver(name, *content, version);
             }
             Op::Withdraw(name) => site.store.remove(&format!("{STAGE}{name}")),
             Op::Mark(directory) => drop(site.put(&format!("{directory}_SUCCESS"), "")),

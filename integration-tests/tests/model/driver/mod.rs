@@ -61,6 +61,7 @@ async fn start_site(script: &Script) -> Site {
     let [feed, two_fields] = statements::create_formats(has(Op::AddNoise), has(Op::SplitFiles));
     let table =
         if keyings.is_empty() { statements::create_table() } else { statements::create_change_table() };
+    site.run("ALTER NOTIFICATION INTEGRATION alerts SET GROUP_INTERVAL = 1 SECOND").await;
     for sql in [&feed, &two_fields, "DROP TABLE t", &table, &statements::create_stage()] {
         site.run(sql).await;
     }

@@ -53,8 +53,6 @@ pub struct Delivery {
     /// The store has rejected requests since its delivery, so the pipe may not know its version.
     pub had_faults: bool,
     pub dismissal: Dismissal,
-    /// The number of alerts before its delivery.
-    pub earlier_alerts: usize,
     pub load: Option<Load>,
 }
 
@@ -180,7 +178,7 @@ impl Oracle {
         self.deliveries.len()
     }
 
-    pub fn deliver(&mut self, name: &str, content: Content, version: Option<usize>, earlier_alerts: usize) {
+    pub fn deliver(&mut self, name: &str, content: Content, version: Option<usize>) {
         self.withdraw(name);
         self.deliveries.push(Delivery {
             number: self.deliveries.len(),
@@ -197,7 +195,6 @@ impl Oracle {
             may_stay_failed: false,
             had_faults: false,
             dismissal: Dismissal::Never,
-            earlier_alerts,
             load: None,
         });
     }

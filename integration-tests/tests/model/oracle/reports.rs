@@ -11,6 +11,12 @@ use super::{Check, Oracle, Rule};
 use crate::model::content::{Content, bad_record, delivery_of};
 use crate::model::operations::{Opt, Options, Route};
 
+/// Whether the webhook has heard of such a problem, and not of its end.
+fn has_open_incident(alerts: &[String], code: &str) -> bool {
+    let last = alerts.iter().rfind(|alert| alert.contains(&format!(r#""code":"{code}""#)));
+    last.is_some_and(|alert| !alert.contains("PROBLEM_RESOLVED"))
+}
+
 impl Oracle {
     pub(super) fn unloaded(&self, loader: &Loader) -> impl Iterator<Item = &Delivery> {
         self.deliveries
@@ -62,10 +68,7 @@ impl Oracle {
             if !has_cause {
                 return Rule::WronglyHeldBack.broken(format!("{file} is {state}: {}", report["reason"]));
             }
-            // The next delivery overwrites both the file and its report.
-            if !matches!(state, "waiting" | "dismissed")
-                && !alerts[file.earlier_alerts..].iter().any(|alert| alert.contains(&file.name))
-            {
+            if !matches!(state, "waiting" | "dismissed") && !has_open_incident(alerts, "files_failed") {
                 return Rule::SilentlySkipped.broken(format!("{file} is {state} without an alert"));
             }
         }
