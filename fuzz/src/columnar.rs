@@ -332,7 +332,7 @@ fn arrow_file(u: &mut Unstructured<'_>, bytes: &Bytes) -> Result<()> {
         }
     }
     let Some(layout) = layout else { return Ok(()) };
-    let columns = arrow_ipc::schema_columns(layout.schema())?;
+    let columns = stevedore_decode::columns_in_sql(&arrow_ipc::declared_columns(layout.schema()))?;
     let Ok(spec) = spec(u, FileFormat::defaults(FormatKind::Arrow), &columns) else { return Ok(()) };
     let file = Arc::new(ArrowFile::open(layout.schema(), &spec, ARROW_LIMIT)?);
     let mut dictionaries = Dictionaries::default();
@@ -362,7 +362,7 @@ fn arrow_stream(u: &mut Unstructured<'_>, bytes: &[u8], piece: usize) -> Result<
     }
     let _ = result.and_then(|()| cutter.finish());
     let Some(schema) = cutter.schema() else { return Ok(()) };
-    let columns = arrow_ipc::schema_columns(schema)?;
+    let columns = stevedore_decode::columns_in_sql(&arrow_ipc::declared_columns(schema))?;
     let Ok(spec) = spec(u, FileFormat::defaults(FormatKind::ArrowStream), &columns) else { return Ok(()) };
     let file = Arc::new(ArrowFile::open(schema, &spec, ARROW_LIMIT)?);
     let (mut next, mut seen) = (0, 0);

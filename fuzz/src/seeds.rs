@@ -319,7 +319,6 @@ fn texts(folder: &Path) -> Done {
     archive.start_file("f", zip::write::SimpleFileOptions::default())?;
     archive.write_all(text)?;
     let archive = archive.finish()?.into_inner();
-    save(folder, "decompress", "zip", &[7, 7], &archive)?;
     save(folder, "archive", "zip", &[7, 7], &archive)?;
     for (n, sql) in [
         "COPY INTO t (a, b) FROM (SELECT $1:a::INT, metadata$filename FROM @s/p/ (FILE_FORMAT => 'ndjson') x WHERE a > 1) PATTERN = '.*' ON_ERROR = SKIP_FILE_10%",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arbitrary::Unstructured;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::compute::concat_batches;
-use bytes::Bytes;
+use stevedore_decode::decompress::StoredFile;
 use stevedore_decode::limits::{DecompressLimits, TextLimits};
 use stevedore_decode::record_fields;
 use stevedore_decode::spec::{DecodeSpec, RowError};
@@ -33,7 +33,7 @@ pub fn decode(spec: &Arc<DecodeSpec>, file: &[u8], piece: usize, block_bytes: us
     // Without a stated ENCODING, the size of the first piece decides whether a file is refused as UTF-16.
     let mut format = spec.format.clone();
     format.explicit.push("ENCODING".to_owned());
-    let mut input = TextInput::new(&format, Compression::None, DecompressLimits::default(), limits).ok()?;
+    let input = TextInput::new(&format, Compression::None, DecompressLimits::default(), limits).ok()?;
     let (mut numbering, mut batches) = (RowNumbering::default(), Vec::new());
     let mut each = |block| {
         let mut rest = Some(block);
@@ -46,11 +46,7 @@ pub fn decode(spec: &Arc<DecodeSpec>, file: &[u8], piece: usize, block_bytes: us
         }
         Ok(())
     };
-    let mut result = Ok(());
-    for bytes in file.chunks(piece) {
-        result = result.and_then(|()| input.push(&Bytes::copy_from_slice(bytes), &mut each));
-    }
-    result = result.and_then(|()| input.finish(&mut each));
+    let result = input.read(StoredFile::in_pieces(file, piece), &mut |read| each(read.block));
     let columns = if spec.raw_records { 1 } else { spec.columns.len() };
     let mut outcome = Outcome {
         rows: None,
@@ -105,7 +101,7 @@ fn check_joined(spec: &Arc<DecodeSpec>, files: [&[u8]; 2]) -> Option<()> {
     for file in files {
         let limits = TextLimits::default();
         let input = TextInput::new(&spec.format, Compression::None, DecompressLimits::default(), limits);
-        blocks.push(input.ok()?.only_block(&Bytes::copy_from_slice(file))?);
+        blocks.push(input.ok()?.only_block(StoredFile::in_pieces(file, usize::MAX))?);
     }
     let joined = decode_joined(&*text_decoder(Arc::clone(spec)).ok()?, &spec.format, &blocks, usize::MAX)?;
     let batches = joined.batches.iter().map(|batch| &batch.batch);

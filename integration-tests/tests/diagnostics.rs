@@ -107,11 +107,11 @@ fn product_code_does_not_search_messages() {
     const ALLOWED: [&str; 8] = [
         // Texts of released versions and interfaces.
         "older_releases.rs",
-        "older_servers.rs",
         "decode/src/released_messages.rs",
         "rejected_rows/bad_value.rs",
         // Texts of other software.
         "commands/server.rs",
+        "decompress/codecs.rs",
         "iceberg/request.rs",
         "parser/src/query/mod.rs",
         "regexp/patterns.rs",

@@ -109,13 +109,14 @@ impl Worker {
         // A quarter for reading, half for queries, and the rest for the files being written.
         let mut resources = WorkerResources::new(cores, memory / 4)?;
         resources.settings.limits = config.limits;
-        let stages = Arc::new(StageFiles::new(stores.clone(), resources.clone()));
         // A worker starts without a usable disk, and its health reports that.
         let _ = stevedore_types::local_file::create_private_directory(&config.data_dir);
         let folder = WorkFolder::new(config.data_dir.join("spill"));
         folder.take().await;
         protect_local_path(folder.path());
         protect_credential_files();
+        resources.spill_dir = folder.path().into();
+        let stages = Arc::new(StageFiles::new(stores.clone(), resources.clone()));
         let engine = Arc::new(QueryEngine::new(EngineConfig {
             cores,
             memory_bytes: usize::try_from(memory / 2).unwrap_or(usize::MAX),
@@ -247,14 +248,6 @@ impl Worker {
                 Ok(())
             }
         }
-    }
-
-    /// Binds and serves until `shutdown`.
-    ///
-    /// # Errors
-    /// As [`Worker::bind`] and [`Worker::serve`].
-    pub async fn run(config: WorkerConfig, shutdown: CancellationToken) -> Result<()> {
-        Self::bind(config).await?.serve(shutdown).await
     }
 }
 

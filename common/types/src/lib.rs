@@ -50,6 +50,7 @@ pub mod store_kind;
 pub mod type_policy;
 pub mod unloaded_file;
 pub mod uploaded_file;
+pub mod varint;
 pub mod wording;
 pub mod worker_group;
 pub mod zones;

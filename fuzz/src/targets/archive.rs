@@ -1,6 +1,6 @@
 //! Archives, LZ4 and Snappy: members never overlap, and the output does not depend on how the input is split.
 
-use stevedore_decode::decompress::{Unpacked, Unpacker};
+use stevedore_decode::decompress::{self, StoredFile, Unpacked};
 use stevedore_decode::limits::DecompressLimits;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
@@ -18,18 +18,18 @@ const STARTS: [(&str, &[u8]); 8] = [
 
 fn unpack(name: &str, file: &[u8], piece: usize) -> Option<Vec<u8>> {
     let limits = DecompressLimits { max_output_bytes: 1 << 20, max_ratio: 1000 };
-    let mut unpacker = Unpacker::new(name, &FileFormat::defaults(FormatKind::Csv), limits);
+    let format = FileFormat::defaults(FormatKind::Csv);
     let (mut output, mut is_open) = (Vec::new(), false);
     let mut each = |event: Unpacked<'_>| {
         match event {
+            Unpacked::Read(_) => {}
             Unpacked::Begin(_) => assert!(!std::mem::replace(&mut is_open, true)),
             Unpacked::Data(bytes) => output.extend_from_slice(bytes),
             Unpacked::End => assert!(std::mem::take(&mut is_open)),
         }
         Ok(())
     };
-    file.chunks(piece).try_for_each(|bytes| unpacker.push(bytes, false, &mut each)).ok()?;
-    unpacker.push(&[], true, &mut each).ok()?;
+    decompress::unpack(StoredFile::in_pieces(file, piece), name, &format, limits, &mut each).ok()?;
     assert!(!is_open);
     Some(output)
 }
@@ -39,6 +39,8 @@ fn tar_entry(data: &[u8]) -> Vec<u8> {
     let [kind, content @ ..] = data else { return vec![0; 512] };
     let mut entry = format!("{:\0<124}{:\0<24o}{:8}", "a", content.len(), "").into_bytes();
     entry.push(*kind);
+    entry.resize(257, 0);
+    entry.extend(b"ustar\x0000");
     let checksum = format!("{:08o}", entry.iter().map(|byte| u32::from(*byte)).sum::<u32>());
     entry[148..156].copy_from_slice(checksum.as_bytes());
     entry.resize(512, 0);

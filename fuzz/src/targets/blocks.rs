@@ -1,7 +1,7 @@
 //! The block splitter: concatenating the blocks reproduces the file, also when the file is read in parts.
 
 use arbitrary::Unstructured;
-use stevedore_decode::blocks::{BlockSplitter, TextBlock};
+use stevedore_decode::blocks::{BlockSplitter, FileHead, TextBlock, has_quoted_line_breaks};
 use stevedore_decode::limits::TextLimits;
 use stevedore_types::Result;
 use stevedore_types::file_format::{FileFormat, FormatKind};
@@ -62,7 +62,7 @@ fn target(input: &[u8]) -> arbitrary::Result<()> {
     // Empty lines at the end of a TSV file may not count as records.
     let is_blank = |byte: &u8| *byte == b'\r' || format.record_delimiter.as_bytes().contains(byte);
     assert!(end.is_empty() || kind == FormatKind::Tsv && end.iter().all(is_blank));
-    if !BlockSplitter::is_splittable(&format) {
+    if has_quoted_line_breaks(&format) {
         return Ok(());
     }
     let size = file.len() as u64;
@@ -71,14 +71,13 @@ fn target(input: &[u8]) -> arbitrary::Result<()> {
     let mut start = 0;
     while start < size {
         let end = (start + step).min(size);
-        let cutter = BlockSplitter::for_range(&format, limits, start, end).expect("the format is splittable");
+        let cutter = BlockSplitter::for_part(&format, limits, &FileHead::default(), start..end, 0);
         let blocks = cut(cutter, file, piece).expect("what the whole file did");
         check_blocks(&format, &blocks);
         together.extend(blocks.into_iter().flat_map(|block| block.bytes));
         start = end;
     }
-    // Parts omit the byte order mark.
-    assert_eq!(together, bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes));
+    assert_eq!(together, bytes);
     Ok(())
 }
 

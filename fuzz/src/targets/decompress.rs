@@ -1,9 +1,9 @@
 //! Compressed streams: the output does not depend on how the input is split and stays within the limits. The output of our own
 //! encoders round-trips.
 
-use std::io::{Cursor, Write};
+use std::io::Write;
 
-use stevedore_decode::decompress::{Decompressor, PIECE};
+use stevedore_decode::decompress::{PIECE, StoredFile};
 use stevedore_decode::limits::DecompressLimits;
 use stevedore_types::file_format::Compression;
 
@@ -15,24 +15,25 @@ const CODECS: [Compression; 8] = [
     Compression::Brotli,
     Compression::Deflate,
     Compression::RawDeflate,
-    Compression::Zip,
+    Compression::Lz4,
 ];
 const LIMITS: DecompressLimits = DecompressLimits { max_output_bytes: 1 << 20, max_ratio: 1000 };
 
 /// Returns the output and whether decompression failed, regardless of the offset of the failure.
 fn decompress(codec: Compression, input: &[u8], piece: usize) -> (Vec<u8>, bool) {
     let mut output = Vec::new();
-    let Ok(mut decompressor) = Decompressor::new(codec, LIMITS) else { return (output, true) };
     let mut each = |bytes: &[u8]| {
         assert!(bytes.len() <= PIECE);
         output.extend_from_slice(bytes);
         Ok(())
     };
-    let mut result = Ok(());
-    for bytes in input.chunks(piece) {
-        result = result.and_then(|()| decompressor.push(bytes, &mut each));
-    }
-    let failed = result.and_then(|()| decompressor.finish(&mut each)).is_err();
+    let failed = stevedore_decode::decompress::decompress(
+        StoredFile::in_pieces(input, piece),
+        codec,
+        LIMITS,
+        &mut each,
+    )
+    .is_err();
     assert!(output.len() as u64 <= LIMITS.max_output_bytes);
     (output, failed)
 }
@@ -58,12 +59,7 @@ fn compress(codec: Compression, input: &[u8]) -> std::io::Result<Vec<u8>> {
             encoder.write_all(input)?;
             Ok(encoder.into_inner())
         }
-        _ => {
-            let mut writer = zip::ZipWriter::new(Cursor::new(Vec::new()));
-            writer.start_file("file", zip::write::SimpleFileOptions::default())?;
-            writer.write_all(input)?;
-            Ok(writer.finish()?.into_inner())
-        }
+        _ => Ok(write!(lz4_flex::frame::FrameEncoder::new(Vec::new()))?),
     }
 }
 

@@ -180,13 +180,14 @@ def test_json_members_are_checked_separately(loads: Loads) -> None:
 def test_bad_archives_are_errors_that_name_the_cause(loads: Loads) -> None:
     good, parquet = zip_of({"a.csv": NUT}, zipfile.ZIP_STORED), io.BytesIO()
     pq.write_table(pa.table({"id": [1]}), parquet)
+    flags = good.index(b"PK\1\2") + 8
     bomb = tarfile.TarInfo("skipped.pdf")
     bomb.size = 1 << 32
     cases = {
         "zip stream is truncated": good[:-30],
         "member 'a.csv': tar stream is truncated": tar_of({"a.csv": NUT})[:522],
         "does not match its checksum": good.replace(b"nut", b"net"),
-        "member 'a.csv': it is encrypted": good[:6] + b"\1" + good[7:],
+        "member 'a.csv': it is encrypted": good[:flags] + b"\1" + good[flags + 1 :],
         "method LZMA is not supported": zip_of({"a.csv": NUT}, zipfile.ZIP_LZMA),
         "member '../x': its path leads out": tar_of({"../x": NUT}),
         "max_decompression_ratio": gzip.compress(gzip.compress(bomb.tobuf()) + gzip.compress(bytes(1 << 20), 1) * 400),

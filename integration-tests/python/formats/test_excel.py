@@ -1,5 +1,6 @@
 """Excel workbooks: cell values, the layouts of reports, and files that cannot be read."""
 
+import functools
 import gzip
 import io
 import zipfile
@@ -8,6 +9,7 @@ from decimal import Decimal
 
 import openpyxl
 import pytest
+import xlwt
 from openpyxl.utils.datetime import MAC_EPOCH, WINDOWS_EPOCH
 
 from stevedore_server import Server
@@ -31,6 +33,22 @@ def workbook(prepare=None, **sheets):
             sheet.append(row)
     if prepare:
         prepare(book)
+    book.save(buffer := io.BytesIO())
+    return buffer.getvalue()
+
+
+def legacy_workbook(is_1904=False, **sheets):
+    """A cell is a value, or a value and its number format."""
+    book = xlwt.Workbook()
+    book.dates_1904 = is_1904
+    styles = functools.cache(lambda code: xlwt.easyxf(num_format_str=code))
+    for name, rows in sheets.items():
+        sheet = book.add_sheet(name)
+        for row, cells in enumerate(rows):
+            for column, cell in enumerate(cells):
+                default = "yyyy-mm-dd" if isinstance(cell, date) else "General"
+                value, code = cell if isinstance(cell, tuple) else (cell, default)
+                sheet.write(row, column, value, styles(code))
     book.save(buffer := io.BytesIO())
     return buffer.getvalue()
 
@@ -295,6 +313,28 @@ def test_declared_dimensions_are_ignored(loads):
     assert loads.copied(HEADED) == [ROWS[0], ROWS[0], ROWS[1], ROWS[1]]
 
 
+@pytest.mark.parametrize("is_1904", [False, True])
+def test_a_legacy_workbook_loads_like_a_current_one(loads, is_1904):
+    long_text = "é€" * 9000
+    rows = [("id", "zip", "weight", "day", "note"), (1, (1234, "00000"), (2.5, "0.0 kg"), date(2024, 5, 1), long_text)]
+    rows += [(2, (98765, "00000"), (3, "0.0 kg"), None, "nut")]
+    loads.write({"a.xls": legacy_workbook(is_1904, Empty=[], Orders=[["Orders in May"], [], *rows])})
+    loads.loaded()
+    assert loads.rows() == [(1, "01234", 2.5, date(2024, 5, 1), long_text), (2, "98765", 3, None, "nut")]
+
+
+def test_both_kinds_of_workbook_load_together(loads):
+    loads.write({"a.xls": legacy_workbook(Orders=TABLE[:2]), "b.xlsx": workbook(Orders=TABLE[::2])})
+    loads.create(COLUMNS)
+    assert loads.copied(HEADED) == ROWS
+
+
+def test_text_with_the_extension_of_a_legacy_workbook_is_text(loads):
+    loads.write({"a.xls": "id\titem\n1\tbolt\n"})
+    loads.loaded()
+    assert loads.rows() == [(1, "bolt")]
+
+
 def unreadable_files():
     compound, good = bytes.fromhex("d0cf11e0a1b11ae1") + bytes(1016), zip_of(parts_of(TABLE), zipfile.ZIP_STORED)
     long_string, cell = f"<si><t>{'x' * 1_000_000}</t></si>", '<c t="s"><v>0</v></c>'
@@ -302,7 +342,9 @@ def unreadable_files():
     styles = "<cellXfs>" + '<xf fontId="0"/>' * 5000 + "</cellXfs>"
     return [
         ("it is an encrypted workbook", compound + "EncryptedPackage".encode("utf-16-le")),
-        ("(.xls), which", compound + "Workbook".encode("utf-16-le")),
+        ("truncated", legacy_workbook(Orders=TABLE)[:-700]),
+        ("memory_budget", legacy_workbook(Orders=[["x" * 30_000] * 10] * 100)),
+        ("memory_budget", legacy_workbook(Orders=[[1] * 256, *[[]] * 60_000, [1]])),
         ("(.xlsb)", zip_of({"[Content_Types].xml": "<Types/>", "xl/workbook.bin": "\x83\x01"})),
         ("(.ods)", zip_of({"mimetype": "application/vnd.oasis.opendocument.spreadsheet"}, zipfile.ZIP_STORED)),
         ("not an Excel workbook", zip_of({"a.xlsx": good})),

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use flate2::write::GzEncoder;
 use stevedore_decode::blocks::TextBlock;
+use stevedore_decode::decompress::StoredFile;
 use stevedore_decode::limits::{DecompressLimits, TextLimits};
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 use stevedore_decode::text::{TextInput, decode_joined, text_decoder};
@@ -169,9 +170,9 @@ impl Case {
     /// Drops each block before splitting off the next, like a pipeline without a backlog.
     fn cut(&self, each: &mut dyn FnMut(TextBlock) -> Result<()>) {
         let (decompress, text) = (DecompressLimits::default(), TextLimits::default());
-        let mut input = TextInput::new(&self.format, self.compression, decompress, text).unwrap();
-        input.push(&self.stored, each).unwrap();
-        input.finish(each).unwrap();
+        let input = TextInput::new(&self.format, self.compression, decompress, text).unwrap();
+        let file = StoredFile::from_bytes(&self.stored, std::path::Path::new("."));
+        input.read(file, &mut |read| each(read.block)).unwrap();
     }
 }
 

@@ -22,7 +22,7 @@ macro_rules! crossed {
     }};
 }
 
-pub fn batch_from_older(batch: &older::array::RecordBatch) -> Result<RecordBatch> {
+pub(crate) fn batch_from_older(batch: &older::array::RecordBatch) -> Result<RecordBatch> {
     crossed!(batch, older::ipc::writer::StreamWriter<_>, StreamReader<_>)
 }
 
@@ -35,7 +35,7 @@ pub fn schema_from_older(schema: &older::datatypes::Schema) -> Result<SchemaRef>
     Ok(StreamReader::try_new(writer.get_ref().as_slice(), None)?.schema())
 }
 
-pub fn schema_to_older(schema: &Schema) -> Result<older::datatypes::SchemaRef> {
+pub(crate) fn schema_to_older(schema: &Schema) -> Result<older::datatypes::SchemaRef> {
     let writer = StreamWriter::try_new(Vec::new(), schema)?;
     Ok(older::ipc::reader::StreamReader::try_new(writer.get_ref().as_slice(), None).map_err(failed)?.schema())
 }

@@ -1,23 +1,15 @@
 //! Parquet's encodings for small integers: bit packing and the RLE/bit-packing hybrid.
 
 use arrow::datatypes::ToByteSlice;
+use stevedore_types::varint;
 
 /// The number of values packed together, which is also the minimum run length.
 pub(crate) const GROUP: usize = 32;
 /// The number of groups under one header, chosen so that the header fits in one byte.
 const GROUPS_PER_RUN: usize = 15;
 
-/// Writes a ULEB128 varint.
-pub(crate) fn write_varint(mut value: u64, out: &mut Vec<u8>) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
 pub(crate) fn write_zigzag(value: i64, out: &mut Vec<u8>) {
-    write_varint((value << 1 ^ value >> 63).cast_unsigned(), out);
+    varint::write((value << 1 ^ value >> 63).cast_unsigned(), out);
 }
 
 /// Packs values of at most `width` bits, with the first value in the lowest bits.
@@ -51,13 +43,13 @@ fn pack_words<T: Copy + Into<u64>>(values: &[T; GROUP], width: u32, words: &mut 
 }
 
 pub(crate) fn write_run(value: u32, length: usize, width: u32, out: &mut Vec<u8>) {
-    write_varint((length as u64) << 1, out);
+    varint::write((length as u64) << 1, out);
     out.extend_from_slice(&value.to_le_bytes()[..width.div_ceil(8) as usize]);
 }
 
 /// Writes the header of a bit-packed run.
 fn write_packed_header(values: usize, out: &mut Vec<u8>) {
-    write_varint((values.div_ceil(8) as u64) << 1 | 1, out);
+    varint::write((values.div_ceil(8) as u64) << 1 | 1, out);
 }
 
 /// Writes a bitmap as one-bit values.

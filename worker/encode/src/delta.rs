@@ -2,7 +2,7 @@
 
 use arrow::array::ArrowNativeTypeOp;
 
-use crate::bit_packing::{GROUP, pack, write_varint, write_zigzag};
+use crate::bit_packing::{GROUP, pack, write_zigzag};
 
 const MINIBLOCKS: usize = 4;
 const BLOCK: usize = MINIBLOCKS * GROUP;
@@ -11,7 +11,7 @@ const CONSECUTIVE: [u8; 1 + MINIBLOCKS] = [2, 0, 0, 0, 0];
 
 fn write_header(count: usize, first: i64, out: &mut Vec<u8>) {
     for number in [BLOCK, MINIBLOCKS, count] {
-        write_varint(number as u64, out);
+        stevedore_types::varint::write(number as u64, out);
     }
     write_zigzag(first, out);
 }

@@ -96,7 +96,7 @@ fn read(format: &FileFormat, file: &[u8], columns: usize) -> Vec<Vec<Option<Stri
     spec.record_fields = Some(columns);
     let decoder = text_decoder(Arc::new(spec)).unwrap();
     let limits = (DecompressLimits::default(), TextLimits::default());
-    let mut input = TextInput::new(format, Compression::None, limits.0, limits.1).unwrap();
+    let input = TextInput::new(format, Compression::None, limits.0, limits.1).unwrap();
     let mut values = vec![Vec::new(); columns];
     let mut each = |block| {
         for batch in decoder.decode(block).unwrap() {
@@ -107,7 +107,11 @@ fn read(format: &FileFormat, file: &[u8], columns: usize) -> Vec<Vec<Option<Stri
         }
         Ok(())
     };
-    input.finish_with(&bytes::Bytes::copy_from_slice(file), &mut each).unwrap();
+    input
+        .read(stevedore_decode::decompress::StoredFile::in_pieces(file, usize::MAX), &mut |read| {
+            each(read.block)
+        })
+        .unwrap();
     values
 }
 
@@ -258,7 +262,7 @@ fn tsv_escapes_and_ndjson_keeps_the_order_of_the_columns() {
 
 #[test]
 fn every_codec_is_read_back_by_the_decoder() {
-    use stevedore_decode::decompress::Decompressor;
+    use stevedore_decode::decompress::{StoredFile, decompress};
     use stevedore_decode::limits::DecompressLimits;
     let data: Vec<u8> = (0..200_000u32).flat_map(|n| n.to_string().into_bytes()).collect();
     for codec in [
@@ -283,9 +287,8 @@ fn every_codec_is_read_back_by_the_decoder() {
             back.extend_from_slice(piece);
             Ok(())
         };
-        let mut decompressor = Decompressor::new(codec, DecompressLimits::default()).unwrap();
-        decompressor.push(&packed, &mut each).unwrap();
-        decompressor.finish(&mut each).unwrap();
+        decompress(StoredFile::in_pieces(&packed, usize::MAX), codec, DecompressLimits::default(), &mut each)
+            .unwrap();
         assert!(back == data, "{codec}");
     }
     let mut gzip = Vec::new();

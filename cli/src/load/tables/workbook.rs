@@ -45,7 +45,10 @@ impl Workbook {
     ) -> Result<Option<Self>> {
         let path = PathBuf::from(source);
         let is_named_so = format_of(source) == Some(FormatKind::Xlsx) && !source.ends_with('/');
-        if path.is_dir() || !(is_named_so || format == Some(FormatKind::Xlsx) && path.is_file()) {
+        // Programs also export text under the extension `.xls`, so it names no format elsewhere.
+        let is_legacy = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("xls"));
+        let is_expected = format.map_or(is_legacy, |format| format == FormatKind::Xlsx);
+        if path.is_dir() || !(is_named_so || is_expected && path.is_file()) {
             return Ok(None);
         }
         if source.contains("://") || source.starts_with('@') || !path.exists() && source.contains('*') {

@@ -349,15 +349,6 @@ impl<'a, S: Source> FormatDetector<'a, S> {
             let first = self.first_with_records(members.as_ref()).await.unwrap_or_default();
             by_content = compare::common_format(self.source, &first).ok().flatten().map(|format| format.kind);
         }
-        if by_content.or(by_name) == Some(FormatKind::Xlsx) {
-            let asked = asked.with_kind(FormatKind::Xlsx);
-            let (known, others) = asked.partition(FormatKind::Xlsx.traits().options);
-            // Earlier releases have accepted the options of CSV.
-            if known.check().is_ok() && others.with_kind(FormatKind::Csv).check().is_ok() && known != asked {
-                self.source.note(&format!("a workbook does not use{}", others.listed()));
-                return Ok(Some(known));
-            }
-        }
         // An option such as FIELD_WIDTHS or QUOTE implies the type of delimited text.
         let implied =
             [FormatKind::Csv, FormatKind::FixedWidth].into_iter().filter(|_| asked.kind.is_delimited());

@@ -94,13 +94,6 @@ impl FormatOptions {
         Self { kind: self.kind, options: options.cloned().collect() }
     }
 
-    /// The named options, and the others.
-    pub(crate) fn partition(&self, names: &[&str]) -> (Self, Self) {
-        let (named, others) =
-            self.options.iter().cloned().partition(|(name, _)| names.contains(&name.as_str()));
-        (Self { kind: self.kind, options: named }, Self { kind: self.kind, options: others })
-    }
-
     /// Applies [`Self::or`] to each option of `other`.
     pub(crate) fn or_all(self, other: &Self) -> Self {
         other.options.iter().fold(self, |format, (name, value)| format.or(name, value))

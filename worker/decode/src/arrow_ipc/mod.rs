@@ -27,7 +27,7 @@ mod stream;
 pub use file::{BatchHead, BatchLocation, FileLayout, TAIL_BYTES, Tail, read_tail};
 pub use message::{BatchMessage, Dictionaries};
 pub use rows::columns as declared_columns;
-pub use rows::{ArrowFile, BatchDecoder, schema_columns};
+pub use rows::{ArrowFile, BatchDecoder};
 pub use stream::StreamSplitter;
 
 #[cfg(test)]

@@ -6,25 +6,16 @@ use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::ipc::reader::read_record_batch;
 use stevedore_types::error::{Error, Result};
-use stevedore_types::sql_type::SqlType;
 
 use super::body::{check_claims, unpack, wanted_buffers};
 use super::file::batch;
 use super::message::{BatchMessage, damaged, parse};
 use super::size_estimate::{may_grow, rows_within};
-use crate::columnar::{ColumnPlan, FileColumn, HeldRows, columns_in_sql, guarded};
+use crate::columnar::{ColumnPlan, FileColumn, HeldRows, guarded};
 use crate::spec::{DecodeSpec, DecodedBatch};
 
 /// Values that are stored once but shared by many rows are expanded in batches of about this size.
 const BATCH_BYTES: u64 = 64 << 20;
-
-/// Returns the name, type and nullability of each column of a schema.
-///
-/// # Errors
-/// A column has no SQL type. The error names it.
-pub fn schema_columns(schema: &Schema) -> Result<Vec<(String, SqlType, bool)>> {
-    columns_in_sql(&columns(schema))
-}
 
 pub fn columns(schema: &Schema) -> Vec<FileColumn> {
     schema.fields().iter().map(|field| FileColumn::foreign(field.as_ref().clone())).collect()

@@ -244,7 +244,7 @@ fn every_layout_has_its_place_in_sql() {
     let whole = decode(&[rows.project(&[3, 0, 8, 10]).unwrap()], &["$1"]);
     assert_eq!(whole.rows[0], r#"{"dict":"x","i8":1,"t":true,"union":1}"#);
     assert_eq!(whole.rows[1], r#"{"dict":null,"i8":null,"t":null,"union":"q\""}"#);
-    let columns = schema_columns(&rows.schema()).unwrap();
+    let columns = crate::columns_in_sql(&declared_columns(&rows.schema())).unwrap();
     let types: Vec<String> = columns.iter().map(|(name, ty, _)| format!("{name} {ty}")).collect();
     assert_eq!(
         types[5..],

@@ -30,7 +30,7 @@ pub(crate) use footer::footer_regex;
 use head::Head;
 pub use parts::{FileHead, ParsedHead, guess_record_start, has_quoted_line_breaks};
 use record_ends::{RecordEnds, ends_record};
-use stevedore_types::file_format::{FileFormat, Parts};
+use stevedore_types::file_format::FileFormat;
 use stevedore_types::{Error, Result};
 
 use crate::charset::BOM;
@@ -150,33 +150,10 @@ impl BlockSplitter {
         }
     }
 
-    /// Whether uncompressed UTF-8 files of this format can be read in parts without knowing their [`FileHead`].
-    pub fn is_splittable(format: &FileFormat) -> bool {
-        // Only the first part has a header.
-        format.kind.traits().parts == Parts::Lines && !format.parse_header && !format.needs_whole_file()
-    }
-
-    /// Creates a splitter for the records that start in `[start, end)` of a file. A byte order mark is skipped. Push bytes from
-    /// [`BlockSplitter::read_from`] until [`BlockSplitter::is_done`]. Together, the parts of a file contain each record exactly
-    /// once. Lines are counted from the part's first record.
-    ///
-    /// # Errors
-    /// Unsupported for formats that are not [splittable](BlockSplitter::is_splittable).
-    pub fn for_range(format: &FileFormat, limits: TextLimits, start: u64, end: u64) -> Result<Self> {
-        if !Self::is_splittable(format) {
-            let header = if format.parse_header { " with a header" } else { "" };
-            return Err(Error::not_supported(format!("reading a {} file{header} in parts", format.kind)));
-        }
-        if start > 0 {
-            return Ok(Self::for_part(format, limits, &FileHead::default(), start..end, 0));
-        }
-        let part = Part { buffer_at: 0, start, end, found_start: false, found_end: end == 0 };
-        Ok(Self { part: Some(part), ..Self::new(format, limits) })
-    }
-
-    /// Like [`BlockSplitter::for_range`], for CSV, TSV and NDJSON with any options. If the format
-    /// [has quoted line breaks](has_quoted_line_breaks), the range must start at 0 or exactly at a record. Line numbers continue
-    /// after `lines_before`.
+    /// Creates a splitter for the records that start in a range of a CSV, TSV or NDJSON file. Push bytes from
+    /// [`BlockSplitter::read_from`] until [`BlockSplitter::is_done`]. Together, the parts of a file contain each record exactly once.
+    /// If the format [has quoted line breaks](has_quoted_line_breaks), the range must start at 0 or exactly at a record. Line numbers
+    /// continue after `lines_before`.
     pub fn for_part(
         format: &FileFormat,
         limits: TextLimits,

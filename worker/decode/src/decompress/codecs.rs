@@ -1,190 +1,256 @@
-//! Runs one step of a codec: consumes some input, produces some output, and reports whether the member ended.
+//! Reads a compressed stream through its library, member after member, and explains the library's errors.
 
-use brotli::enc::StandardAlloc;
-use brotli::{BrotliDecompressStream, BrotliResult, BrotliState};
-use liblzma::stream::{Action, Stream};
+use std::io::{self, BufRead, Read};
+
+use lz4_flex::frame::{Error as Lz4Error, FrameDecoder as Lz4Decoder};
+use stevedore_types::Error;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::Compression;
-use stevedore_types::{Error, Result};
-use zstd::stream::raw::{Decoder as ZstdDecoder, InBuffer, Operation, OutBuffer};
 
-use super::Step;
-use super::framed::Framed;
+use super::hadoop::HadoopBlocks;
+use super::{from_io, skip_padding, truncated};
 
-/// The maximum memory that an xz stream may request.
+pub(super) const LZ4_MAGIC: &[u8] = b"\x04\x22\x4d\x18";
+pub(super) const SNAPPY_MAGIC: &[u8] = b"\xff\x06\0\0sNaPpY";
+/// The maximum memory that an xz stream may request. It is also zstd's default for the window.
 const XZ_MEMORY: u64 = 128 << 20;
-/// The base-2 logarithm of the largest window that a zstd stream may request.
-const ZSTD_WINDOW_LOG: u32 = 27;
+const BROTLI_BUFFER_BYTES: usize = 64 << 10;
 
-type Brotli = BrotliState<StandardAlloc, StandardAlloc, StandardAlloc>;
-
-/// A codec and its state.
-pub(super) enum Codec {
-    Flate { decoder: Box<flate2::Decompress>, kind: Flate },
-    Bz2(Box<bzip2::Decompress>),
-    Brotli(Box<Brotli>),
-    Zstd(Box<ZstdDecoder<'static>>),
-    Xz(Box<Stream>),
-    Framed(Box<Framed>),
+/// Whether `head` starts a frame without content, as defined by both LZ4 and zstd.
+pub(super) fn is_skippable_frame(head: &[u8]) -> bool {
+    matches!(head, [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..])
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Flate {
-    Gzip,
-    Zlib,
-    Raw,
+struct Input<'a> {
+    inner: &'a mut dyn BufRead,
+    offset: u64,
+    /// A decoder that fails after it has seen the end has a truncated stream.
+    has_ended: bool,
 }
 
-impl Flate {
-    fn decoder(self) -> Box<flate2::Decompress> {
-        Box::new(match self {
-            Self::Gzip => flate2::Decompress::new_gzip(15),
-            Self::Zlib => flate2::Decompress::new(true),
-            Self::Raw => flate2::Decompress::new(false),
-        })
+impl BufRead for Input<'_> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        let bytes = self.inner.fill_buf()?;
+        self.has_ended = bytes.is_empty();
+        Ok(bytes)
     }
 
-    fn codec(self) -> Codec {
-        Codec::Flate { decoder: self.decoder(), kind: self }
+    fn consume(&mut self, bytes: usize) {
+        self.offset += bytes as u64;
+        self.inner.consume(bytes);
     }
 }
 
-fn brotli_state() -> Box<Brotli> {
-    Box::new(BrotliState::new(StandardAlloc::default(), StandardAlloc::default(), StandardAlloc::default()))
+impl Read for Input<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.fill_buf()?.read(buffer)?;
+        self.consume(read);
+        Ok(read)
+    }
 }
 
-fn xz_stream() -> Result<Box<Stream>, String> {
-    Stream::new_stream_decoder(XZ_MEMORY, 0).map(Box::new).map_err(|e| e.to_string())
+/// The decoder of one member.
+enum Decoder<'a> {
+    Gzip(flate2::bufread::GzDecoder<Input<'a>>),
+    Zlib(flate2::bufread::ZlibDecoder<Input<'a>>),
+    RawDeflate(flate2::bufread::DeflateDecoder<Input<'a>>),
+    Bz2(bzip2::bufread::BzDecoder<Input<'a>>),
+    Zstd(zstd::Decoder<'static, Input<'a>>),
+    Xz(liblzma::bufread::XzDecoder<Input<'a>>),
+    Brotli(Box<brotli::Decompressor<Input<'a>>>),
+    Lz4(Lz4Decoder<Input<'a>>),
+    Snappy(snap::read::FrameDecoder<Input<'a>>),
+    Hadoop(HadoopBlocks<Input<'a>>),
 }
 
-impl Codec {
-    pub(super) fn new(codec: Compression) -> Result<Self> {
-        let setup = |what: String| Error::internal(format!("cannot initialize the {codec} codec: {what}"));
+impl<'a> Decoder<'a> {
+    fn new(codec: Compression, is_framed: bool, input: Input<'a>) -> io::Result<Self> {
         Ok(match codec {
-            Compression::Gzip => Flate::Gzip.codec(),
-            Compression::Deflate => Flate::Zlib.codec(),
-            Compression::RawDeflate | Compression::Zip => Flate::Raw.codec(),
-            Compression::Bz2 => Self::Bz2(Box::new(bzip2::Decompress::new(false))),
-            Compression::Brotli => Self::Brotli(brotli_state()),
-            Compression::Zstd => {
-                let mut decoder = ZstdDecoder::new().map_err(|e| setup(e.to_string()))?;
-                decoder
-                    .set_parameter(zstd::stream::raw::DParameter::WindowLogMax(ZSTD_WINDOW_LOG))
-                    .map_err(|e| setup(e.to_string()))?;
-                Self::Zstd(Box::new(decoder))
+            Compression::Gzip => Self::Gzip(flate2::bufread::GzDecoder::new(input)),
+            Compression::Deflate => Self::Zlib(flate2::bufread::ZlibDecoder::new(input)),
+            Compression::RawDeflate => Self::RawDeflate(flate2::bufread::DeflateDecoder::new(input)),
+            Compression::Bz2 => Self::Bz2(bzip2::bufread::BzDecoder::new(input)),
+            Compression::Zstd => Self::Zstd(zstd::Decoder::with_buffer(input)?.single_frame()),
+            Compression::Xz => {
+                let stream = liblzma::stream::Stream::new_stream_decoder(XZ_MEMORY, 0)?;
+                Self::Xz(liblzma::bufread::XzDecoder::new_stream(input, stream))
             }
-            Compression::Xz => Self::Xz(xz_stream().map_err(setup)?),
-            Compression::Lz4 | Compression::Snappy => Self::Framed(Box::new(Framed::new(codec))),
-            Compression::Auto | Compression::None => {
-                return Err(Error::internal(format!("{codec} is not a decompression codec")));
+            Compression::Brotli => {
+                Self::Brotli(Box::new(brotli::Decompressor::new(input, BROTLI_BUFFER_BYTES)))
+            }
+            Compression::Lz4 if is_framed => Self::Lz4(Lz4Decoder::new(input)),
+            Compression::Snappy if is_framed => Self::Snappy(snap::read::FrameDecoder::new(input)),
+            Compression::Lz4 | Compression::Snappy => Self::Hadoop(HadoopBlocks::new(codec, input)),
+            Compression::Auto | Compression::None | Compression::Zip => {
+                return Err(io::Error::other(format!("{codec} is not a codec")));
             }
         })
     }
 
-    /// Whether the stream may end here although no step has reported an end.
-    pub(super) fn may_end(&self) -> bool {
-        matches!(self, Self::Framed(framed) if framed.is_complete())
-    }
-
-    /// Whether the format allows concatenated members.
-    pub(super) fn has_members(&self) -> bool {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
-            Self::Flate { kind, .. } => *kind == Flate::Gzip,
-            Self::Bz2(_) | Self::Zstd(_) | Self::Xz(_) => true,
-            Self::Brotli(_) | Self::Framed(_) => false,
+            Self::Gzip(decoder) => decoder.read(buffer),
+            Self::Zlib(decoder) => decoder.read(buffer),
+            Self::RawDeflate(decoder) => decoder.read(buffer),
+            Self::Bz2(decoder) => decoder.read(buffer),
+            Self::Zstd(decoder) => decoder.read(buffer),
+            Self::Xz(decoder) => decoder.read(buffer),
+            Self::Brotli(decoder) => match decoder.read(buffer)? {
+                // Only the read after the end reports further bytes in the decoder's buffer.
+                0 => decoder.read(buffer),
+                read => Ok(read),
+            },
+            Self::Lz4(decoder) => read_lz4(decoder, buffer),
+            Self::Snappy(decoder) => decoder.read(buffer),
+            Self::Hadoop(decoder) => decoder.read(buffer),
         }
     }
 
-    /// Prepares for the next member.
-    pub(super) fn reset(&mut self) -> Result<(), String> {
+    fn into_input(self) -> Input<'a> {
         match self {
-            Self::Flate { decoder, kind } => *decoder = kind.decoder(),
-            Self::Bz2(decoder) => **decoder = bzip2::Decompress::new(false),
-            Self::Zstd(decoder) => decoder.reinit().map_err(|e| e.to_string())?,
-            Self::Xz(stream) => *stream = xz_stream()?,
-            Self::Brotli(_) | Self::Framed(_) => {}
-        }
-        Ok(())
-    }
-
-    /// The remedy if `failure`, from [`Self::step`], is the library's refusal to use as much memory as the stream asks for.
-    pub(super) fn memory_remedy(&self, failure: &str) -> Option<&'static str> {
-        match self {
-            Self::Zstd(_) if failure.contains("too much memory") => {
-                Some("compress it with at most zstd --long=27")
-            }
-            Self::Xz(_) if failure == liblzma::stream::Error::MemLimit.to_string() => {
-                Some("compress it with at most xz -9")
-            }
-            _ => None,
+            Self::Gzip(decoder) => decoder.into_inner(),
+            Self::Zlib(decoder) => decoder.into_inner(),
+            Self::RawDeflate(decoder) => decoder.into_inner(),
+            Self::Bz2(decoder) => decoder.into_inner(),
+            Self::Zstd(decoder) => decoder.finish(),
+            Self::Xz(decoder) => decoder.into_inner(),
+            Self::Brotli(decoder) => decoder.into_inner(),
+            Self::Lz4(decoder) => decoder.into_inner(),
+            Self::Snappy(decoder) => decoder.into_inner(),
+            Self::Hadoop(decoder) => decoder.input,
         }
     }
+}
 
-    pub(super) fn step(&mut self, input: &[u8], output: &mut [u8]) -> Result<Step, String> {
-        match self {
-            Self::Flate { decoder, .. } => {
-                let (read, written) = (decoder.total_in(), decoder.total_out());
-                let status = decoder
-                    .decompress(input, output, flate2::FlushDecompress::None)
-                    .map_err(|e| e.to_string())?;
-                Ok(Step {
-                    read: (decoder.total_in() - read) as usize,
-                    written: (decoder.total_out() - written) as usize,
-                    ended: status == flate2::Status::StreamEnd,
-                })
-            }
-            Self::Bz2(decoder) => {
-                let (read, written) = (decoder.total_in(), decoder.total_out());
-                let status = decoder.decompress(input, output).map_err(|e| e.to_string())?;
-                Ok(Step {
-                    read: (decoder.total_in() - read) as usize,
-                    written: (decoder.total_out() - written) as usize,
-                    ended: status == bzip2::Status::StreamEnd,
-                })
-            }
-            Self::Xz(stream) => {
-                let (read, written) = (stream.total_in(), stream.total_out());
-                let status = match stream.process(input, output, Action::Run) {
-                    Ok(status) => Some(status),
-                    // The decoder needs more input, or its output must be drained.
-                    Err(liblzma::stream::Error::NoCheck) => None,
-                    Err(e) if input.is_empty() && stream.total_in() == read => {
-                        let _ = e;
-                        None
+/// Reads all frames. lz4_flex 1.0 returns no bytes after each frame and for an empty compressed block, and leaves skippable frames to its
+/// caller. It also refuses an empty uncompressed block, which the format allows.
+fn read_lz4(decoder: &mut Lz4Decoder<Input<'_>>, buffer: &mut [u8]) -> io::Result<usize> {
+    loop {
+        match decoder.read(buffer) {
+            Ok(0) if !decoder.get_ref().has_ended => {}
+            Ok(read) => return Ok(read),
+            Err(error) => match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+                Some(&Lz4Error::SkippableFrame(bytes)) => {
+                    if io::copy(&mut decoder.get_mut().take(bytes.into()), &mut io::sink())? < bytes.into() {
+                        return Err(error);
                     }
-                    Err(e) => return Err(e.to_string()),
-                };
-                Ok(Step {
-                    read: (stream.total_in() - read) as usize,
-                    written: (stream.total_out() - written) as usize,
-                    ended: status == Some(liblzma::stream::Status::StreamEnd),
-                })
-            }
-            Self::Zstd(decoder) => {
-                let mut source = InBuffer::around(input);
-                let mut target = OutBuffer::around(output);
-                let hint = decoder.run(&mut source, &mut target).map_err(|e| e.to_string())?;
-                Ok(Step { read: source.pos(), written: target.pos(), ended: hint == 0 && source.pos() > 0 })
-            }
-            Self::Brotli(state) => {
-                let (mut available_in, mut read) = (input.len(), 0);
-                let (mut available_out, mut written, mut total) = (output.len(), 0, 0);
-                let result = BrotliDecompressStream(
-                    &mut available_in,
-                    &mut read,
-                    input,
-                    &mut available_out,
-                    &mut written,
-                    output,
-                    &mut total,
-                    state,
-                );
-                match result {
-                    BrotliResult::ResultFailure => Err("invalid data".to_owned()),
-                    BrotliResult::ResultSuccess => Ok(Step { read, written, ended: true }),
-                    _ => Ok(Step { read, written, ended: false }),
                 }
-            }
-            Self::Framed(framed) => framed.step(input, output),
+                Some(Lz4Error::InvalidBlockInfo) => {}
+                _ => return Err(error),
+            },
         }
+    }
+}
+
+enum State<'a> {
+    BetweenMembers(Input<'a>),
+    InMember(Box<Decoder<'a>>),
+    Failed,
+}
+
+/// The content of a compressed stream. No bytes at all count as an empty stream.
+pub(super) struct Decompressed<'a> {
+    codec: Compression,
+    /// The name in errors.
+    label: Compression,
+    /// LZ4 and Snappy are otherwise in Hadoop's blocks.
+    is_framed: bool,
+    state: State<'a>,
+    has_output: bool,
+}
+
+impl<'a> Decompressed<'a> {
+    /// `input` starts with `head`.
+    pub(super) fn new(codec: Compression, head: &[u8], input: &'a mut dyn BufRead) -> Self {
+        Self {
+            codec,
+            label: codec,
+            is_framed: head.starts_with(LZ4_MAGIC)
+                || head.starts_with(SNAPPY_MAGIC)
+                || is_skippable_frame(head),
+            state: State::BetweenMembers(Input { inner: input, offset: 0, has_ended: false }),
+            has_output: false,
+        }
+    }
+
+    pub(super) fn in_zip(codec: Compression, input: &'a mut dyn BufRead) -> Self {
+        Self { label: Compression::Zip, ..Self::new(codec, &[], input) }
+    }
+
+    /// Returns whether another member follows.
+    fn find_member(&self, input: &mut Input<'_>) -> io::Result<bool> {
+        let Some(&next) = input.fill_buf()?.first() else { return Ok(false) };
+        let starts_member = matches!(
+            (self.codec, next),
+            (Compression::Gzip, 0x1f)
+                | (Compression::Bz2, b'B')
+                | (Compression::Xz, 0xfd)
+                | (Compression::Zstd, 0x28 | 0x50..=0x5f)
+        );
+        if input.offset == 0 || starts_member {
+            return Ok(true);
+        }
+        if skip_padding(input)? { Ok(false) } else { Err(io::Error::other("unexpected bytes after the end")) }
+    }
+
+    fn explain(&self, error: io::Error, input: &Input<'_>) -> io::Error {
+        let name = self.label.as_str().to_ascii_lowercase();
+        let kind = if input.has_ended { io::ErrorKind::UnexpectedEof } else { io::ErrorKind::InvalidData };
+        io::Error::new(
+            kind,
+            from_io(error, |error| {
+                if let Some(remedy) = self.memory_remedy(&error) {
+                    return Error::bad_data(format!("the {name} stream needs a window of more than 128 MiB"))
+                        .hint(remedy);
+                }
+                if input.has_ended {
+                    return truncated(&name, input.offset);
+                }
+                let damaged =
+                    Error::bad_data(format!("{name} stream is damaged near byte {}: {error}", input.offset));
+                if self.has_output || self.label == Compression::Zip {
+                    return damaged;
+                }
+                damaged.hint("check that COMPRESSION matches the file").diagnosed(Code::CONTAINER_ERROR)
+            }),
+        )
+    }
+
+    /// The remedy if the library refuses to use as much memory as the stream asks for.
+    fn memory_remedy(&self, error: &io::Error) -> Option<&'static str> {
+        if let Some(liblzma::stream::Error::MemLimit) = error.get_ref().and_then(|inner| inner.downcast_ref())
+        {
+            return Some("compress it with at most xz -9");
+        }
+        // The library's errors have only a text.
+        (self.codec == Compression::Zstd && error.to_string().contains("too much memory"))
+            .then_some("compress it with at most zstd --long=27")
+    }
+}
+
+impl Read for Decompressed<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while !buffer.is_empty() {
+            match std::mem::replace(&mut self.state, State::Failed) {
+                State::BetweenMembers(mut input) => {
+                    if !self.find_member(&mut input).map_err(|error| self.explain(error, &input))? {
+                        self.state = State::BetweenMembers(input);
+                        break;
+                    }
+                    self.state = State::InMember(Box::new(Decoder::new(self.codec, self.is_framed, input)?));
+                }
+                State::InMember(mut decoder) => match decoder.read(buffer) {
+                    Ok(0) => self.state = State::BetweenMembers(decoder.into_input()),
+                    Ok(read) => {
+                        self.state = State::InMember(decoder);
+                        self.has_output = true;
+                        return Ok(read);
+                    }
+                    Err(error) => return Err(self.explain(error, &decoder.into_input())),
+                },
+                State::Failed => return Err(io::Error::other("the stream was read after an error")),
+            }
+        }
+        Ok(0)
     }
 }

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use stevedore_types::file_format::{FileFormat, FormatKind};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::sniff::binary_format;
-use super::unpack::{Unpacked, Unpacker};
+use super::{StoredFile, Unpacked, needs_unpacking, unpack};
 use crate::limits::{ARCHIVE_SAMPLE_BYTES, DecompressLimits};
+use crate::sniff::Head;
 
 /// The start of a file's or member's content.
 #[derive(Debug, Default)]
@@ -17,17 +18,16 @@ pub struct ContentHead {
     pub is_whole: bool,
 }
 
-/// Consumes a file until it has enough heads. A file without content has one empty head.
-#[derive(Debug)]
-pub struct HeadReader {
-    unpacker: Unpacker,
-    heads: Heads,
+#[derive(Debug, Clone, Copy)]
+pub struct HeadLimits {
+    pub decompress: DecompressLimits,
+    pub max_bytes: usize,
+    pub max_members: usize,
 }
 
-#[derive(Debug)]
-struct Heads {
-    max_bytes: usize,
-    max_members: usize,
+struct Heads<'a> {
+    limits: HeadLimits,
+    each: &'a mut dyn FnMut(ContentHead),
     /// `None` in the rest of a member whose head is full.
     open: Option<ContentHead>,
     emitted: usize,
@@ -35,38 +35,39 @@ struct Heads {
     scanned: u64,
 }
 
-impl Heads {
+impl Heads<'_> {
     fn has_enough(&self) -> bool {
-        self.emitted >= self.max_members || (self.open.is_none() && self.scanned > ARCHIVE_SAMPLE_BYTES)
+        self.emitted >= self.limits.max_members
+            || (self.open.is_none() && self.scanned > ARCHIVE_SAMPLE_BYTES)
     }
 
-    fn scan(&mut self, bytes: &[u8]) {
+    fn scan(&mut self, bytes: usize) {
         if self.emitted > 0 {
-            self.scanned += bytes.len() as u64;
+            self.scanned += bytes as u64;
         }
     }
 
-    fn emit(&mut self, is_whole: bool, each: &mut dyn FnMut(ContentHead)) {
+    fn emit(&mut self, is_whole: bool) {
         if let Some(head) = self.open.take() {
-            self.emitted = if head.member.is_some() { self.emitted + 1 } else { self.max_members };
-            each(ContentHead { is_whole, ..head });
+            self.emitted = if head.member.is_some() { self.emitted + 1 } else { self.limits.max_members };
+            (self.each)(ContentHead { is_whole, ..head });
         }
     }
 
-    fn add(&mut self, event: Unpacked<'_>, each: &mut dyn FnMut(ContentHead)) -> Result<()> {
+    fn add(&mut self, event: Unpacked<'_>) -> Result<()> {
         match event {
-            _ if self.has_enough() => {}
+            Unpacked::Read(bytes) => self.scan(bytes),
             Unpacked::Begin(path) => {
                 self.open = Some(ContentHead { member: Some(Arc::clone(path)), ..ContentHead::default() })
             }
-            Unpacked::End => self.emit(true, each),
+            Unpacked::End => self.emit(true),
             Unpacked::Data(bytes) => {
-                self.scan(bytes);
+                self.scan(bytes.len());
                 if let Some(head) = &mut self.open {
-                    let room = self.max_bytes - head.bytes.len();
+                    let room = self.limits.max_bytes - head.bytes.len();
                     head.bytes.extend_from_slice(&bytes[..room.min(bytes.len())]);
                     if bytes.len() > room {
-                        self.emit(false, each);
+                        self.emit(false);
                     }
                 }
             }
@@ -75,56 +76,48 @@ impl Heads {
     }
 }
 
-impl HeadReader {
-    /// Returns `None` if `head`, the start of the file, needs no unpacking. `asked` holds the options that the user set.
-    ///
-    /// # Errors
-    /// Bad data for an unsupported codec or archive, or a wrong COMPRESSION.
-    pub fn open(
-        head: crate::sniff::Head<'_>,
-        asked: Option<&FileFormat>,
-        limits: DecompressLimits,
-        max_bytes: usize,
-        max_members: usize,
-    ) -> Result<Option<Self>> {
-        let mut unpacker = match asked {
-            Some(asked) => Unpacker::new(head.name, asked, limits),
-            None => Unpacker::new(head.name, &FileFormat::defaults(FormatKind::Csv), limits),
-        };
-        if head.bytes.is_empty()
-            || binary_format(head.bytes).is_some()
-            || super::parquet_codec(head.bytes).is_some()
-            || crate::xlsx::is_declared_workbook(head.bytes, asked)
-            || unpacker.passes(head.bytes, true)?
-        {
-            return Ok(None);
-        }
-        let heads =
-            Heads { max_bytes, max_members, open: Some(ContentHead::default()), emitted: 0, scanned: 0 };
-        Ok(Some(Self { unpacker, heads }))
+/// Whether a file needs unpacking before its format can be detected. `asked` holds the options that the user set.
+///
+/// # Errors
+/// Bad data for an unsupported codec or archive, or a wrong COMPRESSION.
+pub fn is_packed(head: Head<'_>, asked: Option<&FileFormat>) -> Result<bool> {
+    if binary_format(head.bytes).is_some()
+        || super::parquet_codec(head.bytes).is_some()
+        || crate::xlsx::is_declared_workbook(head.bytes, asked)
+    {
+        return Ok(false);
     }
+    needs_unpacking(head.name, asked.unwrap_or(&FileFormat::defaults(FormatKind::Csv)), head.bytes)
+}
 
-    /// Consumes the next bytes, starting with the file's first. Returns whether more are wanted.
-    ///
-    /// # Errors
-    /// The file is damaged from its start, or has a problem with a remedy. Later damage is left to the reader of the file.
-    pub fn push(&mut self, input: &[u8], is_last: bool, each: &mut dyn FnMut(ContentHead)) -> Result<bool> {
-        let heads = &mut self.heads;
-        let result = self.unpacker.push(input, is_last, &mut |event| heads.add(event, each));
-        heads.scan(input);
-        let is_empty = heads.emitted == 0 && heads.open.as_ref().is_none_or(|head| head.bytes.is_empty());
-        match result {
-            _ if heads.has_enough() => {}
-            Ok(()) if !is_last => return Ok(true),
-            Err(error) if is_empty || error.hint_text().is_some() => return Err(error),
-            result => heads.emit(result.is_ok(), each),
-        }
-        Ok(false)
+/// Reads a file until it has enough heads. A file without content has one empty head.
+///
+/// # Errors
+/// The file cannot be fetched, is damaged from its start, or has a problem with a remedy. Later damage is left to the reader of the
+/// file. If a [head](StoredFile::from_head) is too short, this is cancelled after it has emitted what there is.
+pub fn read_heads(
+    file: StoredFile<'_>,
+    path: &str,
+    asked: Option<&FileFormat>,
+    limits: HeadLimits,
+    each: &mut dyn FnMut(ContentHead),
+) -> Result<()> {
+    let mut heads = Heads { limits, each, open: Some(ContentHead::default()), emitted: 0, scanned: 0 };
+    let defaults = FileFormat::defaults(FormatKind::Csv);
+    let result =
+        unpack(file, path, asked.unwrap_or(&defaults), limits.decompress, &mut |event| heads.add(event));
+    if heads.has_enough() {
+        return Ok(());
     }
-
-    /// Emits the incomplete head, when more bytes are wanted but not available.
-    pub fn stop(mut self, each: &mut dyn FnMut(ContentHead)) {
-        self.unpacker.flush(&mut |event| self.heads.add(event, each));
-        self.heads.emit(false, each);
+    let is_empty = heads.emitted == 0 && heads.open.as_ref().is_none_or(|head| head.bytes.is_empty());
+    heads.emit(result.is_ok());
+    let is_later_damage = |error: &Error| {
+        !is_empty
+            && matches!(error.kind(), ErrorKind::BadData | ErrorKind::ResourceExhausted)
+            && error.hint_text().is_none()
+    };
+    match result {
+        Err(error) if !is_later_damage(&error) => Err(error),
+        _ => Ok(()),
     }
 }

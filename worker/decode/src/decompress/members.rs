@@ -112,7 +112,7 @@ fn pattern_for(path: &str) -> String {
 
 /// The choice of members in one file, including those of nested archives.
 #[derive(Debug, Default)]
-pub(super) struct Selection {
+pub struct Selection {
     pattern: String,
     /// Compiled for the first member, so that other files do not pay for it.
     regex: Option<Regex>,
@@ -153,8 +153,23 @@ impl Selection {
         Ok(self.regex.as_ref().is_none_or(|regex| regex.is_match(path)))
     }
 
-    /// Whether to read a member.
-    pub(super) fn select(&mut self, path: &str) -> Result<bool> {
+    /// Whether to read a member that is not a link.
+    pub(super) fn select_member(&mut self, path: &str, size: u64) -> Result<bool> {
+        let is_directory = path.is_empty() || path.ends_with('/');
+        if !is_directory && size > 0 {
+            self.count_content(path);
+        }
+        Ok(!is_directory && self.select(path)?)
+    }
+
+    pub(super) fn skip_link(&mut self, path: &str) -> Result<()> {
+        if !is_system_file(&path.to_lowercase()) && self.matches(path)? {
+            remember(&mut self.skipped, path);
+        }
+        Ok(())
+    }
+
+    fn select(&mut self, path: &str) -> Result<bool> {
         let lower = path.to_lowercase();
         if is_system_file(&lower) {
             return Ok(false);
@@ -179,7 +194,7 @@ impl Selection {
             if is_doubtful {
                 self.doubtful = Some(path.to_owned());
             }
-            self.skip(path);
+            remember(&mut self.skipped, path);
             return Ok(is_doubtful);
         }
         // It was too large to hold back until this member showed that it is not the only one.
@@ -201,14 +216,14 @@ impl Selection {
     }
 
     /// Counts a member that is not empty.
-    pub(super) fn count_content(&mut self, path: &str) {
+    fn count_content(&mut self, path: &str) {
         let lower = path.to_lowercase();
         let is_matched = is_archive_name(&lower) || self.matches(path) == Ok(true);
         self.excluded += u64::from(!is_system_file(&lower) && (!is_matched || self.is_side_file(&lower)));
     }
 
     /// Whether a member with content was not read. Side files count, because only their names say that they are not data.
-    pub(super) fn report_to(&self, findings: &Findings) {
+    pub(crate) fn report_to(&self, findings: &Findings) {
         if self.excluded > u64::from(self.is_doubtful_accepted) {
             findings.add_unread_parts();
         }
@@ -228,10 +243,6 @@ impl Selection {
                 format!("MEMBER_PATTERN does not select: {names}"),
             ));
         }
-    }
-
-    pub(super) fn skip(&mut self, path: &str) {
-        remember(&mut self.skipped, path);
     }
 
     pub(super) fn is_doubtful(&self, path: &str) -> bool {
@@ -281,7 +292,8 @@ impl Selection {
             .diagnosed(Code::CONTAINER_ERROR))
     }
 
-    pub(super) fn note(&self) -> Option<String> {
+    /// Lists the members that were skipped although no option excludes them.
+    pub(crate) fn note(&self) -> Option<String> {
         let names = self.skipped.iter().map(String::as_str);
         let skipped = (!self.skipped.is_empty())
             .then(|| format!("archive members that are not data were skipped: {}", some_names(names)));

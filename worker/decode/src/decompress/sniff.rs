@@ -1,14 +1,14 @@
 //! Identifies codecs, archives and binary formats by the first bytes of a stream.
 
+use std::io::Read;
+
 use encoding_rs::Encoding;
 use stevedore_types::diagnostic::{Code, Remedy};
 use stevedore_types::file_format::{Compression, FormatKind};
 use stevedore_types::{Error, ErrorKind, Result, remedy};
 
-use super::codecs::Codec;
-use super::framed::{LZ4_MAGIC, SNAPPY_MAGIC, is_skippable_frame};
-use super::pending::big_endian;
-use super::{EXTRACT, pgp, tar, zip};
+use super::codecs::{Decompressed, LZ4_MAGIC, SNAPPY_MAGIC, is_skippable_frame};
+use super::{pgp, tar, unreadable, zip};
 use crate::xlsx;
 
 /// The number of leading bytes that identify a stream.
@@ -49,8 +49,13 @@ fn is_utf8(head: &[u8]) -> bool {
     std::str::from_utf8(head).err().is_none_or(|error| error.error_len().is_none())
 }
 
+/// Whether a decoder accepts all of `head`, or enough of it.
 fn can_start(codec: Compression, head: &[u8]) -> bool {
-    Codec::new(codec).is_ok_and(|mut codec| codec.step(head, &mut [0; 4 * SIGNATURE_BYTES]).is_ok())
+    let mut input = head;
+    let decoded = Decompressed::new(codec, head, &mut input)
+        .take(4 * SIGNATURE_BYTES as u64)
+        .read_to_end(&mut Vec::new());
+    decoded.err().is_none_or(|error| error.kind() == std::io::ErrorKind::UnexpectedEof)
 }
 
 /// The codec whose magic bytes start a stream.
@@ -95,7 +100,8 @@ fn hadoop_codec(head: &[u8]) -> Option<Compression> {
     // Twice Hadoop's default, and less than any two characters of UTF-16.
     const MAX_BLOCK: usize = 512 << 10;
     const MIN_FULL_BLOCK: usize = 32 << 10;
-    let (total, compressed, block) = (big_endian(head, 0)?, big_endian(head, 4)?, head.get(8..)?);
+    let length_at = |at: usize| Some(u32::from_be_bytes(*head.get(at..)?.first_chunk()?) as usize);
+    let (total, compressed, block) = (length_at(0)?, length_at(4)?, head.get(8..)?);
     if head[0] > 8 || !(1..=MAX_BLOCK.min(total + total / 6 + 32)).contains(&compressed) {
         return None;
     }
@@ -155,24 +161,17 @@ pub(crate) fn binary_format(bytes: &[u8]) -> Option<FormatKind> {
 /// The codec of a Parquet file that was compressed as a whole, given its first [`crate::sniff::HEAD_BYTES`].
 pub fn parquet_codec(bytes: &[u8]) -> Option<Compression> {
     let codec = marked_codec(bytes).filter(|codec| matches!(codec, Compression::Gzip | Compression::Zstd))?;
-    let mut decoder = Codec::new(codec).ok()?;
-    let mut content = [0; SIGNATURE_BYTES];
-    let mut input = bytes;
-    loop {
-        let step = decoder.step(input, &mut content).ok()?;
-        if step.written > 0 || step.read == 0 || step.ended {
-            return (binary_format(&content[..step.written]) == Some(FormatKind::Parquet)).then_some(codec);
-        }
-        input = &input[step.read..];
-    }
+    let mut content = Vec::new();
+    // What precedes an error is enough, because the bytes are only the start of the file.
+    let _ =
+        Decompressed::new(codec, bytes, &mut &*bytes).take(SIGNATURE_BYTES as u64).read_to_end(&mut content);
+    (binary_format(&content) == Some(FormatKind::Parquet)).then_some(codec)
 }
 
 /// Fails for a stream that cannot be read as text. `is_nested` means that it came out of a codec or an archive.
 pub(super) fn refuse(head: &[u8], is_nested: bool) -> Result<()> {
     if let Some(what) = unsupported(head) {
-        return Err(Error::bad_data(format!("it is {what}, which is not supported"))
-            .hint(EXTRACT)
-            .diagnosed(Code::CONTAINER_ERROR));
+        return Err(unreadable(format!("it is {what}, which is not supported")));
     }
     if pgp::is_message(signature(head)) {
         return Err(pgp::error());
@@ -202,7 +201,7 @@ fn nested_binary(finding: &str, kind: FormatKind) -> Error {
             exception
         ),
     )
-    .hint(EXTRACT)
+    .hint(super::EXTRACT)
     .diagnosed(Code::CONTAINER_ERROR)
 }
 

@@ -2,7 +2,10 @@
 
 use std::io::Write;
 
+use stevedore_types::file_format::Compression;
+
 use super::*;
+use crate::limits::DecompressLimits;
 
 mod unpack;
 
@@ -58,8 +61,7 @@ fn compress(codec: Compression, data: &[u8]) -> Vec<u8> {
             encoder.write_all(data).unwrap();
             encoder.into_inner().unwrap()
         }
-        Compression::Zip => zip_of(&[("folder/data.csv", data)], ::zip::CompressionMethod::Deflated),
-        Compression::Auto | Compression::None => data.to_vec(),
+        Compression::Auto | Compression::None | Compression::Zip => data.to_vec(),
     }
 }
 
@@ -74,19 +76,6 @@ fn zip_of(files: &[(&str, &[u8])], method: ::zip::CompressionMethod) -> Vec<u8> 
     writer.finish().unwrap().into_inner()
 }
 
-/// Builds the entry for the directory `d/`.
-fn zip_folder(packed: &[u8], descriptor: bool) -> Vec<u8> {
-    let size = (packed.len() as u32).to_le_bytes();
-    let sizes = [&[0; 4][..], &size, &[0; 4]].concat();
-    let (flags, told) = if descriptor { (8, vec![0; 12]) } else { (0, sizes.clone()) };
-    let mut entry =
-        [b"PK\x03\x04\x14\0", &[flags, 0, 8, 0, 0, 0, 0, 0][..], &told, b"\x02\0\0\0d/", packed].concat();
-    if descriptor {
-        entry.extend([b"PK\x07\x08", &sizes[..]].concat());
-    }
-    entry
-}
-
 fn decompress(codec: Compression, input: &[u8], piece: usize, limits: DecompressLimits) -> Result<Vec<u8>> {
     let mut out = Vec::new();
     let mut each = |bytes: &[u8]| {
@@ -94,15 +83,11 @@ fn decompress(codec: Compression, input: &[u8], piece: usize, limits: Decompress
         out.extend_from_slice(bytes);
         Ok(())
     };
-    let mut decompressor = Decompressor::new(codec, limits)?;
-    for piece in input.chunks(piece) {
-        decompressor.push(piece, &mut each)?;
-    }
-    decompressor.finish(&mut each)?;
+    super::decompress(StoredFile::in_pieces(input, piece), codec, limits, &mut each)?;
     Ok(out)
 }
 
-const CODECS: [Compression; 10] = [
+const CODECS: [Compression; 9] = [
     Compression::Lz4,
     Compression::Snappy,
     Compression::Gzip,
@@ -112,7 +97,6 @@ const CODECS: [Compression; 10] = [
     Compression::Brotli,
     Compression::Zstd,
     Compression::Xz,
-    Compression::Zip,
 ];
 
 fn sample() -> Vec<u8> {
@@ -165,7 +149,7 @@ fn truncated_and_damaged_streams_are_errors_that_name_the_codec() {
     for codec in CODECS {
         let packed = compress(codec, &data);
         let name = codec.as_str().to_ascii_lowercase();
-        for cut in [1, packed.len() / 2, packed.len() - 1] {
+        for cut in [10, packed.len() / 2, packed.len() - 1] {
             let error = decompress(codec, &packed[..cut], 4096, DecompressLimits::default())
                 .map(|out| out.len())
                 .expect_err(&format!("{codec} cut at {cut}"));
@@ -197,28 +181,22 @@ fn limits_stop_bombs() {
 }
 
 #[test]
-fn a_zip_holds_one_file_stored_or_deflated() {
-    let stored = zip_of(&[("a.csv", b"1,2\n")], ::zip::CompressionMethod::Stored);
-    assert_eq!(decompress(Compression::Zip, &stored, 3, DecompressLimits::default()).unwrap(), b"1,2\n");
-    let two = zip_of(&[("a", b"1"), ("b", b"2")], ::zip::CompressionMethod::Deflated);
-    let error = decompress(Compression::Zip, &two, 100, DecompressLimits::default()).unwrap_err();
-    assert!(error.to_string().contains("more than one file"), "{error}");
-    // Directory entries as archivers write them: stored, deflated or with a data descriptor, both before and after the file.
-    for packed in [&b""[..], b"\x03\0"] {
-        for descriptor in [false, true] {
-            let folder = zip_folder(packed, descriptor);
-            for piece in [1, 7, 1000] {
-                let before = [&folder[..], &stored].concat();
-                let read = |zip: &[u8]| {
-                    decompress(Compression::Zip, zip, piece, DecompressLimits::default()).unwrap()
-                };
-                assert_eq!(read(&before), b"1,2\n", "{packed:?} {descriptor} by {piece}");
-                let directory = memchr::memmem::find(&stored, b"PK\x01\x02").unwrap();
-                let after = [&stored[..directory], &folder, &stored[directory..]].concat();
-                assert_eq!(read(&after), b"1,2\n", "{packed:?} {descriptor} by {piece}");
-            }
-        }
+fn bytes_after_the_end_are_damage() {
+    for codec in CODECS {
+        let packed = [compress(codec, b"one\n"), b"what follows is no member".to_vec()].concat();
+        assert!(decompress(codec, &packed, 1000, DecompressLimits::default()).is_err(), "{codec}");
     }
-    let none = zip_of(&[], ::zip::CompressionMethod::Deflated);
-    assert!(decompress(Compression::Zip, &none, 100, DecompressLimits::default()).is_err());
+}
+
+#[test]
+fn lz4_may_have_skippable_frames_and_empty_blocks() {
+    let header = b"\x04\x22\x4d\x18\x60\x40\x82";
+    let skippable = b"\x50\x2a\x4d\x18\x02\0\0\0ab";
+    let blocks = b"\0\0\0\x80\x01\0\0\0\0\x02\0\0\x801\n";
+    let file = [&skippable[..], header, blocks, &[0; 4], skippable].concat();
+    assert_eq!(decompress(Compression::Lz4, &file, 3, DecompressLimits::default()).unwrap(), b"1\n");
+    for cut in [skippable.len() + header.len() + 9, file.len() - 1] {
+        let error = decompress(Compression::Lz4, &file[..cut], 3, DecompressLimits::default()).unwrap_err();
+        assert!(error.to_string().contains("truncated"), "{error}");
+    }
 }

@@ -1,32 +1,39 @@
 //! Removes every layer of compression and archiving from a file.
 //!
-//! Each layer is identified by its first bytes, and passes its output to the next: `.tar.gz` is a codec, then an archive, then
+//! Each layer is identified by its first bytes, and read through the one before it: `.tar.gz` is a codec, then an archive, then
 //! whatever each member is. The limits apply to the sum of what all codecs produce.
 
+use std::cell::{Cell, RefCell};
+use std::io::{self, BufRead, BufReader, Cursor, Read, Seek, SeekFrom};
+use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
+use bytes::{Buf, Bytes};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::{Compression, FileFormat};
 use stevedore_types::{Error, Result, remedy};
 
-use super::archive::{Archive, Entries};
+use super::codecs::Decompressed;
 use super::members::{Selection, is_tar_name};
 use super::sniff::{self, SIGNATURE_BYTES};
-use super::tar::{self, TarParser};
-use super::zip::ZipParser;
-use super::{Decompressor, EXTRACT, PIECE, UnpackedMember, UnpackedMembers};
+use super::zip::Ranges;
+use super::{EXTRACT, PIECE, StoredFile, explained, from_io, tar, unreadable, zip};
 use crate::errors::member;
-use crate::findings::Findings;
 use crate::limits::DecompressLimits;
 
 /// The maximum number of nested codecs and archives. Each has its own buffers, and an archive can contain itself.
 const MAX_DEPTH: usize = 4;
 /// A first member that is named like a side file is data if it is the only one, or larger than this.
 const MAX_SIDE_FILE: usize = 4 << 20;
+/// A larger zip archive inside another layer is copied to disk, because its directory is at its end.
+const MAX_ZIP_IN_MEMORY: usize = 4 << 20;
 
-/// The output of an [`Unpacker`]. A file that is not an archive yields only `Data`. Empty members yield nothing.
+/// The output of [`unpack`]. A file that is not an archive has no `Begin` and `End`, and neither has an empty member.
 #[derive(Debug, Clone, Copy)]
 pub enum Unpacked<'a> {
+    /// This many more of the file's stored bytes are being read.
+    Read(usize),
     /// The start of the member with this path.
     Begin(&'a Arc<str>),
     Data(&'a [u8]),
@@ -34,25 +41,58 @@ pub enum Unpacked<'a> {
     End,
 }
 
-type Each<'a> = dyn FnMut(Unpacked<'_>) -> Result<()> + 'a;
-
-/// The state that all layers of a file share.
-struct Shared {
+/// What all layers of a file share.
+struct Shared<'a> {
     limits: DecompressLimits,
-    read: u64,
-    written: u64,
-    selection: Selection,
-    /// The paths of the open members, outermost first.
-    members: Vec<Arc<str>>,
-    /// A [`Layer::Doubtful`] that has ended, with its path.
-    held: Option<(Arc<str>, Layer)>,
-    unpacked_members: Option<UnpackedMembers>,
+    read: Cell<u64>,
+    written: Cell<u64>,
+    spill_dir: &'a Path,
+    each: &'a dyn Fn(Unpacked<'_>) -> Result<()>,
 }
 
-impl Shared {
-    fn count(&mut self, bytes: usize) -> Result<()> {
-        self.written += bytes as u64;
-        self.limits.check("decompressed", self.read, self.written)
+/// Counts the stored bytes, in pieces that are small enough for the limit on the ratio.
+struct Stored<'a, 'f> {
+    file: StoredFile<'f>,
+    piece: Bytes,
+    shared: &'a Shared<'a>,
+}
+
+impl BufRead for Stored<'_, '_> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        if self.piece.is_empty() {
+            self.piece = self.file.next(PIECE).map_err(io::Error::other)?;
+            self.shared.read.update(|read| read + self.piece.len() as u64);
+            (self.shared.each)(Unpacked::Read(self.piece.len())).map_err(io::Error::other)?;
+        }
+        Ok(&self.piece)
+    }
+
+    fn consume(&mut self, bytes: usize) {
+        self.piece.advance(bytes);
+    }
+}
+
+impl Read for Stored<'_, '_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.fill_buf()?.read(buffer)?;
+        self.consume(read);
+        Ok(read)
+    }
+}
+
+/// Applies the limits to the output of a codec.
+pub(super) struct Metered<'a, 'd> {
+    content: Decompressed<'d>,
+    shared: &'a Shared<'a>,
+}
+
+impl Read for Metered<'_, '_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Shared { limits, read, written, .. } = self.shared;
+        let bytes = self.content.read(buffer)?;
+        written.update(|written| written + bytes as u64);
+        limits.check("decompressed", read.get(), written.get()).map_err(io::Error::other)?;
+        Ok(bytes)
     }
 }
 
@@ -65,8 +105,20 @@ struct Origin {
     depth: usize,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Layer {
+    Plain,
+    Compressed(Compression),
+    Tar,
+    Zip,
+}
+
 impl Origin {
-    fn of_path(path: &str, depth: usize) -> Self {
+    fn of_file(path: &str, format: &FileFormat) -> Self {
+        Self { stated: format.compression, ..Self::of_member(path, 0) }
+    }
+
+    fn of_member(path: &str, depth: usize) -> Self {
         Self {
             stated: Compression::Auto,
             named: Compression::of_path(path),
@@ -91,284 +143,243 @@ impl Origin {
     }
 
     /// Identifies the stream from its first bytes.
-    fn open(self, bytes: &[u8], limits: DecompressLimits) -> Result<Layer> {
-        let (head, depth) = (sniff::signature(bytes), self.depth + 1);
+    fn identify(self, bytes: &[u8]) -> Result<Layer> {
+        let head = sniff::signature(bytes);
         sniff::refuse(bytes, self.depth > 0)?;
-        let archive = |archive| Layer::Archive { archive, member: Box::new(Layer::Plain), depth };
         let layer = match self.codec(head)? {
-            Compression::Zip => archive(Archive::new(ZipParser::default())),
+            Compression::Zip => Layer::Zip,
             // An empty or damaged archive has no valid header.
             Compression::None if tar::is_archive(head) || (self.is_named_tar && !sniff::is_text(head)) => {
-                archive(Archive::new(TarParser::default()))
+                Layer::Tar
             }
             Compression::None if sniff::is_pgp(head) => return Err(super::pgp::error()),
             Compression::None => return Ok(Layer::Plain),
-            codec => {
-                let inner = Self { stated: Compression::Auto, named: Compression::None, depth, ..self };
-                Layer::Compressed(Box::new(Decompressor::new(codec, limits)?), Box::new(Layer::new(inner)))
-            }
+            codec => Layer::Compressed(codec),
         };
-        if depth > MAX_DEPTH {
-            let message = format!("compression and archives are nested more than {MAX_DEPTH} levels deep");
-            return Err(Error::bad_data(message).hint(EXTRACT).diagnosed(Code::CONTAINER_ERROR));
+        if self.depth >= MAX_DEPTH {
+            return Err(unreadable(format!(
+                "compression and archives are nested more than {MAX_DEPTH} levels deep"
+            )));
         }
         Ok(layer)
     }
 }
 
-enum Layer {
-    /// Has too few bytes to be identified.
-    Unknown(Origin, Vec<u8>),
-    /// A member that is buffered until it is known to be data.
-    Doubtful(Origin, Vec<u8>),
-    Plain,
-    Compressed(Box<Decompressor>, Box<Layer>),
-    Archive {
-        archive: Archive,
-        member: Box<Layer>,
-        depth: usize,
-    },
+/// Whether a file that starts with `head` is compressed or an archive.
+pub(crate) fn needs_unpacking(path: &str, format: &FileFormat, head: &[u8]) -> Result<bool> {
+    Ok(!head.is_empty() && Origin::of_file(path, format).identify(head)? != Layer::Plain)
 }
 
-impl Layer {
-    fn new(origin: Origin) -> Self {
-        Self::Unknown(origin, Vec::new())
-    }
+/// Passes the content of a file, or that of its members, to `each`. The format's COMPRESSION applies to the outermost layer, and
+/// `path` identifies codecs without magic bytes. Returns what was selected and skipped.
+///
+/// # Errors
+/// A layer is damaged, truncated or unsupported, a limit is exceeded, or `each` fails. The error names the member. The content
+/// before the damage has been emitted.
+pub fn unpack(
+    mut file: StoredFile<'_>,
+    path: &str,
+    format: &FileFormat,
+    limits: DecompressLimits,
+    each: &mut dyn FnMut(Unpacked<'_>) -> Result<()>,
+) -> Result<Selection> {
+    let (size, read_range) = (file.size, file.read_range.take());
+    let ranges = read_range.as_deref().map(|read| Ranges { size, read });
+    with_reader(file, limits, each, |shared, stored| {
+        let mut unpacker =
+            Unpacker { shared, selection: Selection::new(format), members: Vec::new(), doubtful: None };
+        let result = unpacker.read_stream(Origin::of_file(path, format), stored, ranges);
+        match (result.and_then(|()| unpacker.finish()), unpacker.members.last()) {
+            (Ok(()), _) => Ok(unpacker.selection),
+            (Err(error), Some(path)) => Err(error.context(member(path))),
+            (Err(error), None) => Err(error),
+        }
+    })
+}
 
-    /// Identifies an unknown layer from the bytes that it has, and passes them on.
-    fn open(&mut self, shared: &mut Shared, each: &mut Each<'_>) -> Result<()> {
-        let Self::Unknown(origin, head) = self else { return Ok(()) };
-        let head = std::mem::take(head);
-        if head.is_empty() {
+/// Removes one layer of compression, whatever the content is.
+///
+/// # Errors
+/// The stream is damaged or truncated, a limit is exceeded, or `each` fails.
+pub fn decompress(
+    mut file: StoredFile<'_>,
+    codec: Compression,
+    limits: DecompressLimits,
+    each: &mut dyn FnMut(&[u8]) -> Result<()>,
+) -> Result<()> {
+    let head = file.head()?;
+    with_reader(file, limits, &mut |_| Ok(()), |shared, stored| {
+        let content = Metered { content: Decompressed::new(codec, &head, stored), shared };
+        for_each_piece(&mut BufReader::with_capacity(PIECE, content), each)
+    })
+}
+
+fn with_reader<T>(
+    file: StoredFile<'_>,
+    limits: DecompressLimits,
+    each: &mut dyn FnMut(Unpacked<'_>) -> Result<()>,
+    read: impl FnOnce(&Shared<'_>, &mut dyn BufRead) -> Result<T>,
+) -> Result<T> {
+    let each = RefCell::new(each);
+    let shared = Shared {
+        limits,
+        read: Cell::new(0),
+        written: Cell::new(0),
+        spill_dir: file.spill_dir,
+        each: &|event| each.borrow_mut()(event),
+    };
+    read(&shared, &mut Stored { file, piece: Bytes::new(), shared: &shared })
+}
+
+fn for_each_piece(content: &mut dyn BufRead, each: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    loop {
+        let bytes = explained(content.fill_buf())?;
+        let length = bytes.len().min(PIECE);
+        if length == 0 {
             return Ok(());
         }
-        let opened = origin.open(&head, shared.limits);
-        let member = shared.members.last();
-        // If an unreadable member differs from the data before it, a pattern is the better remedy.
-        if let (Ok(Self::Plain) | Err(_), Some(path)) = (&opened, member) {
-            shared.selection.check_type(path)?;
-        }
-        *self = opened.map_err(|error| match member {
-            Some(_) => error
-                .hint(format!("{EXTRACT}, or select other members with MEMBER_PATTERN"))
-                .diagnosed(Code::CONTAINER_ERROR),
-            None => error,
-        })?;
-        if let (Self::Plain, Some(path)) = (&self, member) {
-            each(Unpacked::Begin(path))?;
-        }
-        self.push(&head, shared, each)
-    }
-
-    fn push(&mut self, input: &[u8], shared: &mut Shared, each: &mut Each<'_>) -> Result<()> {
-        match self {
-            _ if input.is_empty() => Ok(()),
-            Self::Unknown(_, head) => {
-                let (first, rest) = input.split_at(input.len().min(SIGNATURE_BYTES - head.len()));
-                head.extend_from_slice(first);
-                // Magic bytes are enough, except that a zip archive may be a workbook.
-                let is_marked = sniff::marked_codec(head).is_some_and(|codec| codec != Compression::Zip);
-                if is_marked || head.len() == SIGNATURE_BYTES {
-                    self.open(shared, each)?;
-                }
-                self.push(rest, shared, each)
-            }
-            Self::Doubtful(_, held) => {
-                held.extend_from_slice(input);
-                if held.len() > MAX_SIDE_FILE { self.accept(shared, each) } else { Ok(()) }
-            }
-            Self::Plain => each(Unpacked::Data(input)),
-            Self::Compressed(codec, inner) => {
-                codec.push(input, &mut |bytes| inner.push_counted(bytes, shared, each))
-            }
-            Self::Archive { archive, member, depth } => {
-                archive.push(input, &mut Members { layer: member, depth: *depth, shared, each })
-            }
-        }
-    }
-
-    /// Passes on the bytes of a doubtful member.
-    fn accept(&mut self, shared: &mut Shared, each: &mut Each<'_>) -> Result<()> {
-        let Self::Doubtful(origin, held) = self else { return Ok(()) };
-        let held = std::mem::take(held);
-        *self = Self::new(*origin);
-        shared.selection.accept_doubtful();
-        self.push(&held, shared, each)
-    }
-
-    fn push_counted(&mut self, input: &[u8], shared: &mut Shared, each: &mut Each<'_>) -> Result<()> {
-        shared.count(input.len())?;
-        self.push(input, shared, each)
-    }
-
-    fn finish(&mut self, shared: &mut Shared, each: &mut Each<'_>) -> Result<()> {
-        self.open(shared, each)?;
-        match self {
-            Self::Plain if !shared.members.is_empty() => each(Unpacked::End),
-            Self::Plain | Self::Unknown(..) | Self::Doubtful(..) => Ok(()),
-            Self::Compressed(codec, inner) => {
-                codec.finish(&mut |bytes| inner.push_counted(bytes, shared, each))?;
-                inner.finish(shared, each)
-            }
-            Self::Archive { archive, .. } => archive.finish(),
-        }
-    }
-
-    fn flush(&mut self, shared: &mut Shared, each: &mut Each<'_>) -> Result<()> {
-        self.open(shared, each)?;
-        match self {
-            Self::Compressed(_, inner) | Self::Archive { member: inner, .. } => inner.flush(shared, each),
-            Self::Plain | Self::Unknown(..) | Self::Doubtful(..) => Ok(()),
-        }
+        each(&bytes[..length])?;
+        content.consume(length);
     }
 }
 
-/// Passes each selected member of an archive to a new layer.
-struct Members<'a, 'e> {
-    layer: &'a mut Layer,
-    depth: usize,
-    shared: &'a mut Shared,
-    each: &'a mut Each<'e>,
+pub(super) struct Unpacker<'a> {
+    shared: &'a Shared<'a>,
+    pub(super) selection: Selection,
+    /// The paths of the open members, outermost first. An error leaves them open.
+    members: Vec<Arc<str>>,
+    /// A member that is held until it is known to be data.
+    doubtful: Option<(Arc<str>, Origin, Vec<u8>)>,
 }
 
-impl Members<'_, '_> {
-    fn path(&self, name: &str) -> String {
-        self.shared.members.last().map_or_else(|| name.to_owned(), |archive| format!("{archive}/{name}"))
-    }
-}
-
-impl Entries for Members<'_, '_> {
-    fn select(&mut self, name: &str) -> Result<bool> {
-        let path = self.path(name);
-        self.shared.selection.select(&path)
+impl<'a> Unpacker<'a> {
+    pub(super) fn metered<'d>(&self, content: Decompressed<'d>) -> Metered<'a, 'd> {
+        Metered { content, shared: self.shared }
     }
 
-    fn begin(&mut self, name: &str) {
-        let path = self.path(name);
-        let layer = if self.shared.selection.is_doubtful(&path) { Layer::Doubtful } else { Layer::Unknown };
-        *self.layer = layer(Origin::of_path(name, self.depth), Vec::new());
-        self.shared.members.push(path.into());
+    /// The path of a member of the current archive. Some Windows programs store backslashes.
+    pub(super) fn path_of(&self, stored_name: &str) -> String {
+        let name = stored_name.replace('\\', "/");
+        let name = name.trim_start_matches("./").trim_start_matches('/');
+        self.members.last().map_or_else(|| name.to_owned(), |archive| format!("{archive}/{name}"))
     }
 
-    fn data(&mut self, bytes: &[u8]) -> Result<()> {
-        self.layer.push(bytes, self.shared, self.each)
-    }
-
-    fn end(&mut self) -> Result<()> {
-        self.layer.finish(self.shared, self.each)?;
-        if let (Some(path), Layer::Doubtful(..)) = (self.shared.members.pop(), &self.layer) {
-            self.shared.held = Some((path, std::mem::replace(self.layer, Layer::Plain)));
+    pub(super) fn read_member(&mut self, path: String, input: &mut dyn BufRead, depth: usize) -> Result<()> {
+        let origin = Origin::of_member(&path, depth);
+        let path: Arc<str> = path.into();
+        self.members.push(Arc::clone(&path));
+        let mut held = Vec::new();
+        if self.selection.is_doubtful(&path) {
+            explained(input.take(MAX_SIDE_FILE as u64 + 1).read_to_end(&mut held))?;
+            if held.len() <= MAX_SIDE_FILE {
+                self.members.pop();
+                self.doubtful = Some((path, origin, held));
+                return Ok(());
+            }
+            self.selection.accept_doubtful();
         }
+        self.read_stream(origin, &mut Read::chain(Cursor::new(held), input), None)?;
+        self.members.pop();
         Ok(())
     }
 
-    fn has_content(&mut self, name: &str) {
-        let path = self.path(name);
-        self.shared.selection.count_content(&path);
-    }
-
-    fn link(&mut self, name: &str) {
-        let path = self.path(name);
-        self.shared.selection.skip(&path);
-    }
-
-    fn decompressed(&mut self, bytes: usize) -> Result<()> {
-        self.shared.count(bytes)
-    }
-
-    fn unpacked(&mut self, offset: u64) -> Option<UnpackedMember> {
-        // Only the offsets of the outermost layer are those of the file.
-        self.shared.unpacked_members.as_mut().filter(|_| self.depth == 1)?(offset)
-    }
-}
-
-/// Turns the stored bytes of a file into its content, or into that of its members.
-pub struct Unpacker {
-    root: Layer,
-    shared: Shared,
-}
-
-impl std::fmt::Debug for Unpacker {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Unpacker").field("read", &self.shared.read).finish_non_exhaustive()
-    }
-}
-
-impl Unpacker {
-    /// The format's COMPRESSION applies to the outermost layer. `path` identifies codecs without magic bytes.
-    pub fn new(path: &str, format: &FileFormat, limits: DecompressLimits) -> Self {
-        Self {
-            root: Layer::new(Origin { stated: format.compression, ..Origin::of_path(path, 0) }),
-            shared: Shared {
-                limits,
-                read: 0,
-                written: 0,
-                selection: Selection::new(format),
-                members: Vec::new(),
-                held: None,
-                unpacked_members: None,
-            },
-        }
-    }
-
-    pub(crate) fn take_members_from(&mut self, members: UnpackedMembers) {
-        self.shared.unpacked_members = Some(members);
-    }
-
-    /// Whether the next bytes are content already. If so, they need not be pushed.
-    pub(crate) fn passes(&mut self, input: &[u8], is_last: bool) -> Result<bool> {
-        if let Layer::Unknown(origin, head) = &self.root
-            && head.is_empty()
-            && input.len() >= if is_last { 1 } else { SIGNATURE_BYTES }
+    fn finish(&mut self) -> Result<()> {
+        if let Some((path, origin, held)) =
+            self.doubtful.take().filter(|_| self.selection.has_only_doubtful())
         {
-            self.root = origin.open(input, self.shared.limits)?;
+            self.selection.accept_doubtful();
+            self.members.push(path);
+            self.read_stream(origin, &mut Cursor::new(held), None)?;
+            self.members.pop();
         }
-        Ok(matches!(self.root, Layer::Plain))
+        self.selection.finish()
     }
 
-    /// Consumes the next bytes, and ends the file if they are its last. The content before any damage is emitted.
-    ///
-    /// # Errors
-    /// A layer is damaged, truncated or unsupported, a limit is exceeded, or `each` fails. The error names the member.
-    pub fn push(&mut self, input: &[u8], is_last: bool, each: &mut Each<'_>) -> Result<()> {
-        // The ratio limit needs to know how much of the input has been used.
-        let mut result = input.chunks(PIECE).try_for_each(|piece| {
-            self.shared.read += piece.len() as u64;
-            self.root.push(piece, &mut self.shared, each)
-        });
-        if is_last && result.is_ok() {
-            result = self.finish(each);
+    fn read_stream(
+        &mut self,
+        origin: Origin,
+        input: &mut dyn BufRead,
+        ranges: Option<Ranges<'_>>,
+    ) -> Result<()> {
+        let mut head = Vec::with_capacity(SIGNATURE_BYTES);
+        let peeked = explained(input.take(SIGNATURE_BYTES as u64).read_to_end(&mut head));
+        if head.is_empty() {
+            return peeked.map(drop);
         }
-        result.map_err(|error| {
-            let context = self.shared.members.last().map(|path| member(path));
-            self.flush(each);
-            context.into_iter().fold(error, Error::context)
+        let layer = self.identify(origin, &head);
+        if let Err(error) = peeked {
+            if layer == Ok(Layer::Plain) {
+                self.emit(&mut &head[..])?;
+            }
+            return Err(error);
+        }
+        let input = &mut Read::chain(&head[..], input);
+        let depth = origin.depth + 1;
+        match (layer?, ranges) {
+            (Layer::Plain, _) => {
+                self.emit(input)?;
+                if self.members.is_empty() { Ok(()) } else { (self.shared.each)(Unpacked::End) }
+            }
+            (Layer::Compressed(codec), _) => {
+                let inner = Origin { stated: Compression::Auto, named: Compression::None, depth, ..origin };
+                let content = self.metered(Decompressed::new(codec, &head, input));
+                self.read_stream(inner, &mut BufReader::with_capacity(PIECE, content), None)
+            }
+            (Layer::Tar, _) => tar::read(&head, input, self, depth),
+            (Layer::Zip, Some(ranges)) => zip::read(input, ranges, self, depth),
+            (Layer::Zip, None) => self.read_copy_of_zip(input, depth),
+        }
+    }
+
+    fn identify(&mut self, origin: Origin, head: &[u8]) -> Result<Layer> {
+        let layer = origin.identify(head);
+        let Some(path) = self.members.last() else { return layer };
+        // If an unreadable member differs from the data before it, a pattern is the better remedy.
+        if matches!(layer, Ok(Layer::Plain) | Err(_)) {
+            self.selection.check_type(path)?;
+        }
+        layer.map_err(|error| {
+            error
+                .hint(format!("{EXTRACT}, or select other members with MEMBER_PATTERN"))
+                .diagnosed(Code::CONTAINER_ERROR)
         })
     }
 
-    fn finish(&mut self, each: &mut Each<'_>) -> Result<()> {
-        let shared = &mut self.shared;
-        self.root.finish(shared, each)?;
-        if let Some((path, mut layer)) = shared.held.take().filter(|_| shared.selection.has_only_doubtful()) {
-            shared.members.push(path);
-            layer.accept(shared, each)?;
-            layer.finish(shared, each)?;
+    fn emit(&self, content: &mut dyn BufRead) -> Result<()> {
+        if let Some(path) = self.members.last() {
+            (self.shared.each)(Unpacked::Begin(path))?;
         }
-        shared.selection.finish()
+        for_each_piece(content, &mut |bytes| (self.shared.each)(Unpacked::Data(bytes)))
     }
 
-    /// Emits the bytes that are held back to identify a layer, when no more will be pushed.
-    pub(super) fn flush(&mut self, each: &mut Each<'_>) {
-        // An incomplete layer is expected to fail.
-        let _ = self.root.flush(&mut self.shared, each);
-    }
-
-    /// Lists the members that were skipped although no option excludes them.
-    pub fn note(&self) -> Option<String> {
-        self.shared.selection.note()
-    }
-
-    pub(crate) fn report_to(&self, findings: &Findings) {
-        self.shared.selection.report_to(findings);
+    fn read_copy_of_zip(&mut self, input: &mut dyn BufRead, depth: usize) -> Result<()> {
+        let spill_dir = self.shared.spill_dir;
+        let on_disk = |error| {
+            from_io(error, |error| {
+                Error::exhausted(format!("a zip archive cannot be copied to the worker's disk: {error}"))
+                    .hint(EXTRACT)
+            })
+        };
+        // A failure shows once the directory is needed.
+        let _ = std::fs::create_dir_all(spill_dir);
+        let mut copy = tempfile::spooled_tempfile_in(MAX_ZIP_IN_MEMORY, spill_dir);
+        let size = io::copy(input, &mut copy).map_err(on_disk)?;
+        let copy = RefCell::new(copy);
+        let read = |range: Range<u64>| {
+            let mut copy = copy.borrow_mut();
+            let mut bytes = vec![0; (range.end - range.start) as usize];
+            copy.seek(SeekFrom::Start(range.start))
+                .and_then(|_| copy.read_exact(&mut bytes))
+                .map_err(on_disk)?;
+            Ok(Bytes::from(bytes))
+        };
+        let chunks = (0..size).step_by(PIECE).map(|start| read(start..size.min(start + PIECE as u64)));
+        // Its stored bytes have been counted.
+        with_reader(
+            StoredFile::new(size, chunks, spill_dir),
+            self.shared.limits,
+            &mut |_| Ok(()),
+            |_, stream| zip::read(stream, Ranges { size, read: &read }, self, depth),
+        )
     }
 }

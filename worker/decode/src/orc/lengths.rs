@@ -107,15 +107,7 @@ impl Bytes<'_> {
     }
 
     pub(super) fn varint(&mut self) -> Option<u64> {
-        let mut value = 0u64;
-        for place in 0..10 {
-            let byte = self.byte()?;
-            value |= u64::from(byte & 0x7f).checked_shl(7 * place).unwrap_or(0);
-            if byte & 0x80 == 0 {
-                return Some(value);
-            }
-        }
-        None
+        stevedore_types::varint::read_with(|| self.byte())
     }
 
     /// Reads `count` bit-packed numbers of `width` bits. The last byte is padded.

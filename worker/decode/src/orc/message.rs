@@ -1,5 +1,7 @@
 //! A minimal protocol buffers reader and writer, for inspecting tails and stripe footers before the library reads them.
 
+use stevedore_types::varint;
+
 /// The value of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Value<'a> {
@@ -32,16 +34,16 @@ impl<'a> Field<'a> {
 /// Consumes the next field of a message. Returns `None` if there is no valid field.
 pub(super) fn field<'a>(bytes: &mut &'a [u8]) -> Option<Field<'a>> {
     let start = *bytes;
-    let key = varint(bytes)?;
+    let key = varint::read(bytes)?;
     let length = match key & 7 {
         0 => None,
         1 => Some(8),
-        2 => Some(usize::try_from(varint(bytes)?).ok()?),
+        2 => Some(usize::try_from(varint::read(bytes)?).ok()?),
         5 => Some(4),
         _ => return None,
     };
     let value = match length {
-        None => Value::Number(varint(bytes)?),
+        None => Value::Number(varint::read(bytes)?),
         Some(length) => {
             let (value, rest) = bytes.split_at_checked(length)?;
             *bytes = rest;
@@ -51,36 +53,15 @@ pub(super) fn field<'a>(bytes: &mut &'a [u8]) -> Option<Field<'a>> {
     Some(Field { number: key >> 3, value, written: &start[..start.len() - bytes.len()] })
 }
 
-pub(super) fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut value = 0u64;
-    for place in 0..10 {
-        let (byte, rest) = bytes.split_first()?;
-        *bytes = rest;
-        value |= u64::from(byte & 0x7f).checked_shl(7 * place).unwrap_or(0);
-        if byte & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
-}
-
-pub(super) fn write_varint(mut value: u64, out: &mut Vec<u8>) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
 /// Writes a varint field.
 pub(super) fn write_number(number: u64, value: u64, out: &mut Vec<u8>) {
-    write_varint(number << 3, out);
-    write_varint(value, out);
+    varint::write(number << 3, out);
+    varint::write(value, out);
 }
 
 /// Writes a length-delimited field.
 pub(super) fn write_bytes(number: u64, value: &[u8], out: &mut Vec<u8>) {
-    write_varint(number << 3 | 2, out);
-    write_varint(value.len() as u64, out);
+    varint::write(number << 3 | 2, out);
+    varint::write(value.len() as u64, out);
     out.extend_from_slice(value);
 }

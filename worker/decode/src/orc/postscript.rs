@@ -7,7 +7,7 @@ use orc_rust::compression::{Compression, Decompressor};
 use orc_rust::reader::metadata::read_metadata;
 use stevedore_types::error::Error;
 
-use super::message::{field, varint, write_number};
+use super::message::{field, write_number};
 use super::ranges::Fetched;
 use crate::columnar::guarded;
 
@@ -51,7 +51,7 @@ impl Postscript {
                 METADATA_LENGTH => postscript.metadata_length = field.number_value(),
                 VERSION => {
                     let mut packed = field.bytes();
-                    let last = std::iter::from_fn(|| varint(&mut packed)).last();
+                    let last = std::iter::from_fn(|| stevedore_types::varint::read(&mut packed)).last();
                     postscript.has_short_decimals = last.unwrap_or(field.number_value()) == DRAFT;
                 }
                 MAGIC_TEXT => postscript.has_magic |= field.bytes() == b"ORC",

@@ -5,7 +5,7 @@
 //! come after its parent, and not be nested too deeply. Anything that cannot be parsed here is rejected, because the library
 //! might parse it.
 
-use super::message::{Value, field, varint};
+use super::message::{Value, field};
 
 /// The maximum nesting of types.
 const MAX_DEPTH: usize = 100;
@@ -47,7 +47,7 @@ pub(super) fn check(mut footer: &[u8]) -> Result<(), &'static str> {
                 // Some writers give leaf types an empty list of subtypes.
                 Value::Bytes(mut packed) => {
                     while !packed.is_empty() {
-                        children.push(varint(&mut packed).ok_or(UNREADABLE)?);
+                        children.push(stevedore_types::varint::read(&mut packed).ok_or(UNREADABLE)?);
                     }
                 }
             }

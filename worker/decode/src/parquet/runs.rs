@@ -166,17 +166,7 @@ pub(super) fn count_zeros(bytes: &[u8], width: u32, count: usize) -> Option<usiz
 }
 
 fn varint(bytes: &mut &[u8]) -> Option<u32> {
-    let mut value = 0u32;
-    for shift in (0..35).step_by(7) {
-        let (byte, rest) = bytes.split_first()?;
-        *bytes = rest;
-        let part = u32::from(byte & 0x7F);
-        value |= part.checked_shl(shift).filter(|shifted| shifted >> shift == part)?;
-        if byte & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
+    stevedore_types::varint::read(bytes)?.try_into().ok()
 }
 
 #[cfg(test)]

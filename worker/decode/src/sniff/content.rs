@@ -3,13 +3,16 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use stevedore_types::file_format::{EncodingErrorMode, FileFormat, FormatKind};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::Head;
 use crate::charset::{is_legacy, refuse_unmarked_utf_16};
-use crate::decompress::{ContentHead, HeadReader, binary_format, parquet_codec};
+use crate::decompress::{
+    ContentHead, HeadLimits, StoredFile, binary_format, is_packed, parquet_codec, read_heads,
+};
 use crate::limits::DecompressLimits;
 use crate::xlsx::is_declared_workbook;
 use crate::xml::tokens::declared_label;
@@ -63,17 +66,22 @@ fn foreign(what: &str, hint: &str) -> Error {
 /// Returns the start of a file's content, or of the first member of an archive. The flag is true if that is all of it.
 fn unpacked<'a>(head: Head<'a>, asked: Option<&FileFormat>) -> Result<(Cow<'a, [u8]>, bool)> {
     let Head { bytes, is_whole, .. } = head;
-    let Some(mut reader) = HeadReader::open(head, asked, DecompressLimits::default(), TEXT_BYTES, 1)? else {
+    if !is_packed(head, asked)? {
         return Ok((
             Cow::Borrowed(&bytes[..bytes.len().min(TEXT_BYTES)]),
             is_whole && bytes.len() <= TEXT_BYTES,
         ));
-    };
-    let mut first = ContentHead::default();
-    if reader.push(bytes, is_whole, &mut |head| first = head)? {
-        reader.stop(&mut |head| first = head);
     }
-    Ok((Cow::Owned(first.bytes), first.is_whole))
+    let stored = Bytes::copy_from_slice(bytes);
+    let spill_dir = std::env::temp_dir();
+    let file = StoredFile::from_head(&stored, bytes.len() as u64 + u64::from(!is_whole), &spill_dir);
+    let limits =
+        HeadLimits { decompress: DecompressLimits::default(), max_bytes: TEXT_BYTES, max_members: 1 };
+    let mut first = ContentHead::default();
+    match read_heads(file, head.name, asked, limits, &mut |head| first = head) {
+        Err(error) if error.kind() != ErrorKind::Cancelled => Err(error),
+        _ => Ok((Cow::Owned(first.bytes), first.is_whole)),
+    }
 }
 
 /// Examines the first bytes of a file. `asked` holds the options that the user set.
@@ -157,16 +165,16 @@ mod tests {
 
     #[test]
     fn formats_are_told_by_their_bytes() {
-        for (bytes, kind) in [(&b"PAR1\x15"[..], FormatKind::Parquet), (b"Obj\x01", FormatKind::Avro)] {
+        for (bytes, kind) in [
+            (&b"PAR1\x15"[..], FormatKind::Parquet),
+            (b"Obj\x01", FormatKind::Avro),
+            (b"\xd0\xcf\x11\xe0", FormatKind::Xlsx),
+        ] {
             assert!(
                 matches!(content("a.csv", bytes, false, None).unwrap(), Content::Columnar(k) if k == kind)
             );
         }
-        for (bytes, said) in [
-            (&b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"[..], "workbook"),
-            (b"7z\xbc\xaf", "7z archive"),
-            (b"%PDF-1.7", "PDF"),
-        ] {
+        for (bytes, said) in [(&b"7z\xbc\xaf"[..], "7z archive"), (b"%PDF-1.7", "PDF")] {
             let error = content("a.csv", bytes, false, None).unwrap_err().to_string();
             assert!(error.contains(said), "{error}");
         }

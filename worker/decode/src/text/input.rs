@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stevedore_types::Result;
 use stevedore_types::file_format::{Compression, FileFormat};
+use stevedore_types::{Error, Result};
 
 use super::footer_check::FooterCheck;
 use super::member_directories::MemberDirectories;
@@ -13,7 +13,7 @@ use super::splitter::{Splitter, splitter};
 use super::utf8_check::Utf8Check;
 use crate::blocks::TextBlock;
 use crate::charset::{Transcoder, invalid_encoding};
-use crate::decompress::{Unpacked, UnpackedMembers, Unpacker};
+use crate::decompress::{StoredFile, Unpacked, needs_unpacking, unpack};
 use crate::errors;
 use crate::limits::{ARCHIVE_SAMPLE_BYTES, DecompressLimits, TextLimits};
 use crate::spec::DecodeSpec;
@@ -132,7 +132,8 @@ impl Text {
 pub struct TextInput {
     spec: Arc<DecodeSpec>,
     limits: TextLimits,
-    unpacker: Unpacker,
+    path: String,
+    decompress: DecompressLimits,
     text: Text,
     /// The bytes of members beyond their samples.
     unsampled: u64,
@@ -166,102 +167,89 @@ impl TextInput {
         Ok(Self {
             spec: Arc::clone(spec),
             limits,
-            unpacker: Unpacker::new(path, &spec.format, decompress),
+            path: path.to_owned(),
+            decompress,
             text: Text::new(spec, limits)?,
             unsampled: 0,
         })
     }
 
-    /// Uses the members of a zip archive that other threads have decompressed.
-    pub fn take_members_from(&mut self, members: UnpackedMembers) {
-        self.unpacker.take_members_from(members);
-    }
-
-    /// Consumes the next bytes and emits the completed blocks, or all if the bytes are the last. The memory that one call holds
-    /// is bounded regardless of the compression ratio. Blocks may be slices of `input`.
+    /// Emits the blocks of a file, which may be slices of its chunks. The memory that this holds is bounded regardless of the
+    /// compression ratio. Returns a note on the archive members that were skipped.
     ///
     /// # Errors
     /// The stream is damaged or truncated, a limit is exceeded, or `each` fails. The records before that are emitted.
-    pub fn read(&mut self, input: &Bytes, is_last: bool, each: &mut EachMemberBlock<'_>) -> Result<()> {
-        if self.is_done() {
-            return Ok(());
-        }
-        self.text.splitter.count_input(input.len() as u64);
-        let result = match self.unpacker.passes(input, is_last)? {
-            true => self.text.push_shared(input, is_last, each),
-            false => self.unpack(input, is_last, each),
+    pub fn read(
+        mut self,
+        mut file: StoredFile<'_>,
+        each: &mut EachMemberBlock<'_>,
+    ) -> Result<Option<String>> {
+        let result = if needs_unpacking(&self.path, &self.spec.format, &file.head()?)? {
+            self.read_packed(file, each)
+        } else {
+            self.read_plain(file, each).map(|()| None)
         };
-        if result.is_err() {
+        if result.is_err() && !self.has_sample() {
             // If `each` failed, it will fail again. Report the first error.
             let _ = self.text.splitter.rescue(&mut |block| self.text.output.emit(block, each));
         }
-        result
+        if self.has_sample() { Ok(None) } else { result }
     }
 
-    fn unpack(&mut self, input: &[u8], is_last: bool, each: &mut EachMemberBlock<'_>) -> Result<()> {
-        self.unpacker.push(input, is_last, &mut |event| {
-            let is_sampled = self.text.is_sampled(&self.spec);
-            match event {
-                Unpacked::Begin(path) => {
-                    self.text.output.member = Some(errors::member(path).into());
-                    self.text.output.directories = MemberDirectories::new(path, &self.spec);
-                }
-                Unpacked::Data(bytes) if is_sampled => self.unsampled += bytes.len() as u64,
-                Unpacked::Data(bytes) => {
-                    self.text.utf8.push(bytes)?;
-                    self.text.push(bytes, false, each)?;
-                }
-                Unpacked::End => {
-                    if !is_sampled {
-                        self.text.push(&[], true, each)?;
-                    }
-                    self.text = Text::new(&self.spec, self.limits)?;
-                }
+    fn read_plain(&mut self, mut file: StoredFile<'_>, each: &mut EachMemberBlock<'_>) -> Result<()> {
+        loop {
+            let chunk = file.next(usize::MAX)?;
+            // A file in one chunk can become one block. Its store may still report at the end that it has changed.
+            let is_last = chunk.is_empty() || (chunk.len() as u64 == file.size && file.has_ended()?);
+            self.text.splitter.count_input(chunk.len() as u64);
+            self.text.push_shared(&chunk, is_last, each)?;
+            if is_last {
+                return Ok(());
             }
-            Ok(())
-        })?;
-        if let Some(findings) = self.spec.findings.as_ref().filter(|_| is_last) {
-            self.unpacker.report_to(findings);
+        }
+    }
+
+    fn read_packed(
+        &mut self,
+        file: StoredFile<'_>,
+        each: &mut EachMemberBlock<'_>,
+    ) -> Result<Option<String>> {
+        let (spec, path) = (Arc::clone(&self.spec), self.path.clone());
+        let selection =
+            unpack(file, &path, &spec.format, self.decompress, &mut |event| self.add(event, each))?;
+        if let Some(findings) = &spec.findings {
+            selection.report_to(findings);
         }
         // After the last member, this accounts for the remaining input bytes.
-        self.text.push(&[], is_last, each)
+        self.text.push(&[], true, each)?;
+        Ok(selection.note())
     }
 
-    /// Whether the sample that [`DecodeSpec::records_per_member`] asks for is complete. Further bytes are ignored.
-    pub fn is_done(&self) -> bool {
+    fn add(&mut self, event: Unpacked<'_>, each: &mut EachMemberBlock<'_>) -> Result<()> {
+        let is_sampled = self.text.is_sampled(&self.spec);
+        match event {
+            Unpacked::Read(bytes) => self.text.splitter.count_input(bytes as u64),
+            Unpacked::Begin(path) => {
+                self.text.output.member = Some(errors::member(path).into());
+                self.text.output.directories = MemberDirectories::new(path, &self.spec);
+            }
+            Unpacked::Data(bytes) if is_sampled => self.unsampled += bytes.len() as u64,
+            Unpacked::Data(bytes) => {
+                self.text.utf8.push(bytes)?;
+                self.text.push(bytes, false, each)?;
+            }
+            Unpacked::End => {
+                if !is_sampled {
+                    self.text.push(&[], true, each)?;
+                }
+                self.text = Text::new(&self.spec, self.limits)?;
+            }
+        }
+        if self.has_sample() { Err(Error::cancelled("the sample is complete")) } else { Ok(()) }
+    }
+
+    /// Whether the sample that [`DecodeSpec::records_per_member`] asks for is complete.
+    fn has_sample(&self) -> bool {
         self.unsampled > ARCHIVE_SAMPLE_BYTES
-    }
-
-    /// A note on the archive members that were skipped.
-    pub fn note(&self) -> Option<String> {
-        self.unpacker.note()
-    }
-
-    /// Like [`TextInput::read`] for bytes that are not the last, without telling members apart.
-    ///
-    /// # Errors
-    /// Same as that method.
-    pub fn push(&mut self, input: &Bytes, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
-        self.read(input, false, &mut |read| each(read.block))
-    }
-
-    /// Ends the file with its last bytes. A small file that needs no decompression or transcoding becomes one block.
-    ///
-    /// # Errors
-    /// Same as [`TextInput::read`].
-    pub fn finish_with(
-        &mut self,
-        input: &Bytes,
-        each: &mut dyn FnMut(TextBlock) -> Result<()>,
-    ) -> Result<()> {
-        self.read(input, true, &mut |read| each(read.block))
-    }
-
-    /// Ends the file and emits the rest.
-    ///
-    /// # Errors
-    /// Same as [`TextInput::read`].
-    pub fn finish(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
-        self.finish_with(&Bytes::new(), each)
     }
 }

@@ -5,25 +5,25 @@
 //! record: an open quote would continue into the next file. So the result is used only if each file's first row starts on that
 //! file's first line.
 
-use bytes::Bytes;
 use stevedore_types::error::Error;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
-use super::{BlockDecoder, TextInput};
+use super::{BlockDecoder, MemberBlock, TextInput};
 use crate::binding::EDGE_RECORDS;
 use crate::blocks::TextBlock;
+use crate::decompress::StoredFile;
 use crate::spec::{DecodeSpec, DecodedBatch, JoinedRows};
 
 impl TextInput {
     /// Returns the records of a whole file, if it is readable, fits in one block and needs no note.
-    pub fn only_block(mut self, file: &Bytes) -> Option<TextBlock> {
+    pub fn only_block(self, file: StoredFile<'_>) -> Option<TextBlock> {
         let mut only = None;
-        let mut take = |block| match only.replace(block) {
+        let mut take = |read: MemberBlock| match only.replace(read.block) {
             None => Ok(()),
             Some(_) => Err(Error::cancelled("the file has several blocks")),
         };
-        self.finish_with(file, &mut take).ok()?;
-        only.filter(|_| self.note().is_none())
+        let note = self.read(file, &mut take).ok()?;
+        only.filter(|_| note.is_none())
     }
 }
 

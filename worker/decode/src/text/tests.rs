@@ -135,7 +135,7 @@ fn blocks_within(
     limits: TextLimits,
     piece: usize,
 ) -> Result<Vec<TextBlock>> {
-    let mut source = TextInput::new(
+    let source = TextInput::new(
         &spec.format,
         spec.format.compression.resolve("data.txt"),
         DecompressLimits::default(),
@@ -146,16 +146,7 @@ fn blocks_within(
         blocks.push(block);
         Ok(())
     };
-    let mut pieces = input.chunks(piece).map(Bytes::copy_from_slice);
-    // Either finish with the last piece, as readers of small files do, or without it, as readers of large files do.
-    let last = if input.len().is_multiple_of(2) { pieces.next_back() } else { None };
-    for piece in pieces {
-        source.push(&piece, &mut each)?;
-    }
-    match last {
-        Some(last) => source.finish_with(&last, &mut each)?,
-        None => source.finish(&mut each)?,
-    }
+    source.read(crate::decompress::StoredFile::in_pieces(input, piece), &mut |read| each(read.block))?;
     Ok(blocks)
 }
 
@@ -904,10 +895,14 @@ fn decode_parts(spec: &DecodeSpec, input: &[u8], cuts: &[u64], piece: usize) -> 
     bounds.extend(cuts.iter().map(|cut| cut % (input.len() as u64 + 1)));
     bounds.push(input.len() as u64);
     bounds.sort_unstable();
+    let head = match crate::blocks::FileHead::parse(spec, input) {
+        crate::blocks::ParsedHead::Complete(head) => head,
+        _ => Default::default(),
+    };
     let mut rows = Vec::new();
     for part in bounds.windows(2) {
         let limits = TextLimits { block_bytes: 16, ..TextLimits::default() };
-        let mut cutter = BlockSplitter::for_range(&spec.format, limits, part[0], part[1]).unwrap();
+        let mut cutter = BlockSplitter::for_part(&spec.format, limits, &head, part[0]..part[1], 0);
         let mut blocks = Vec::new();
         let mut each = |block| {
             blocks.push(block);
@@ -1075,15 +1070,15 @@ fn records_before_a_damaged_place_are_given() {
     spec.format.compression = Compression::Gzip;
     for piece in [1, 1000] {
         let limits = TextLimits { block_bytes: 1 << 20, max_record_bytes: 1 << 20 };
-        let mut input =
+        let input =
             TextInput::new(&spec.format, Compression::Gzip, DecompressLimits::default(), limits).unwrap();
         let mut blocks = Vec::new();
         let mut each = |block| {
             blocks.push(block);
             Ok(())
         };
-        let pushed =
-            packed.chunks(piece).try_for_each(|piece| input.push(&Bytes::copy_from_slice(piece), &mut each));
+        let pushed = input
+            .read(crate::decompress::StoredFile::in_pieces(&packed, piece), &mut |read| each(read.block));
         assert!(pushed.unwrap_err().to_string().contains("damaged"));
         let decoder = text_decoder(Arc::new(spec.clone())).unwrap();
         assert_eq!(collect(&*decoder, blocks, usize::MAX).unwrap().rows, ["1|a", "2|b\n,"]);

@@ -1,10 +1,12 @@
-//! Reads worksheets of an Excel workbook (.xlsx) as delimited text, so that the CSV decoder loads it.
+//! Reads worksheets of an Excel workbook (.xlsx or .xls) as delimited text, so that the CSV decoder loads it.
 //!
 //! Takes the whole file. Returns blocks of tab-separated, backslash-escaped lines whose line numbers are the sheet's row numbers.
 //! `validation` checks the file and bounds its memory, `workbook` streams rows through `plain` or calamine, `lines` lays them
 //! out as a table, and `values` formats their cells. Only the compressed file, its shared strings and its styles are held in memory.
+//! A `legacy` workbook is held whole.
 
 mod iso_times;
+mod legacy;
 pub(crate) mod lines;
 mod number_formats;
 mod package;

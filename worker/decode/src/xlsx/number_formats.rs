@@ -48,7 +48,7 @@ fn as_plain_number(tag: &BytesStart<'_>) -> BytesStart<'static> {
 }
 
 /// A format with a digit placeholder is a number, unless a date or time precedes it: `ss.000`, `yyyy-mm-dd 00:00`.
-fn is_number_with_unit(code: &str) -> bool {
+pub(super) fn is_number_with_unit(code: &str) -> bool {
     let symbols = first_section(code).replace("general", "#");
     let Some(placeholder) = symbols.find(['0', '#', '?']) else { return false };
     let before = &symbols[..placeholder];

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use stevedore_types::{Error, Result};
 
+use super::legacy::LegacyStyles;
 use super::plain::PlainParts;
 use super::validation::Validation;
 use crate::errors::cut;
@@ -42,6 +43,8 @@ impl WorkbookLimits {
 pub struct Package {
     pub(super) archive: Vec<u8>,
     pub(super) plain: Option<PlainParts>,
+    /// Set if `archive` is an .xls file.
+    pub(super) legacy: Option<LegacyStyles>,
     pub(super) limits: WorkbookLimits,
     pub(super) file_bytes: u64,
     pub(super) has_merged_cells: bool,

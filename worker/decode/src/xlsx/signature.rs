@@ -38,9 +38,13 @@ fn entry_name(bytes: &[u8]) -> Option<String> {
     Some(String::from_utf8_lossy(name).to_ascii_lowercase().replace('\\', "/"))
 }
 
-/// Whether a file starts like an Office Open XML package.
+pub(super) fn is_compound_file(head: &[u8]) -> bool {
+    head.starts_with(COMPOUND_FILE)
+}
+
+/// Whether a file starts like an Office document, in the current format or the binary one.
 pub(crate) fn is_workbook(head: &[u8]) -> bool {
-    let Some(first) = entry_name(head) else { return false };
+    let Some(first) = entry_name(head) else { return is_compound_file(head) };
     let is_part = |name: &str| {
         PARTS.iter().any(|part| name.starts_with(part)) || name.starts_with("xl/") && name.contains(".xml")
     };
@@ -66,28 +70,19 @@ pub(crate) fn refuse_other_spreadsheet(head: &[u8]) -> Result<()> {
     if first_entry(head).starts_with(b"mimetypeapplication/vnd.oasis") {
         return Err(unsupported("an OpenDocument file (.ods)"));
     }
-    if !head.starts_with(COMPOUND_FILE) {
-        return Ok(());
+    let stream_name =
+        || -> Vec<u8> { "EncryptedPackage".encode_utf16().flat_map(u16::to_le_bytes).collect() };
+    if is_compound_file(head) && memmem::find(head, &stream_name()).is_some() {
+        return Err(unsupported("an encrypted workbook"));
     }
-    let has_stream = |name: &str| {
-        let name: Vec<u8> = name.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        memmem::find(head, &name).is_some()
-    };
-    Err(unsupported(if has_stream("EncryptedPackage") {
-        "an encrypted workbook"
-    } else if has_stream("Workbook") {
-        "a legacy Excel workbook (.xls)"
-    } else {
-        "a legacy Excel workbook (.xls) or an encrypted workbook"
-    }))
+    Ok(())
 }
 
 /// Fails unless the file is a ZIP archive that may be a workbook.
 pub(super) fn require_zip(file: &[u8]) -> Result<()> {
-    refuse_other_spreadsheet(file)?;
     if file.starts_with(ZIP_ENTRY) {
         return Ok(());
     }
     Err(container_error(file, FormatKind::Xlsx)
-        .unwrap_or_else(|| Error::bad_data("it is not an Excel workbook (.xlsx)")))
+        .unwrap_or_else(|| Error::bad_data("it is not an Excel workbook")))
 }

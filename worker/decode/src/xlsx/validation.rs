@@ -13,10 +13,11 @@ use stevedore_types::{Error, Result};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipArchive, ZipWriter};
 
+use super::legacy;
 use super::number_formats::{copy_without_units, defines_number_with_unit};
 use super::package::{Package, WorkbookLimits, damaged, damaged_xml};
 use super::plain::{self, PlainParts, SheetSurvey};
-use super::signature::{require_zip, unsupported};
+use super::signature::{is_compound_file, refuse_other_spreadsheet, require_zip, unsupported};
 use crate::errors::cut;
 
 /// The root elements of the parts that cell values depend on.
@@ -57,6 +58,11 @@ impl Validation {
     /// # Errors
     /// As [`Package::new`].
     pub fn of(file: &[u8], limits: WorkbookLimits) -> Result<Self> {
+        refuse_other_spreadsheet(file)?;
+        if is_compound_file(file) {
+            // Its check is quick, and is part of opening it.
+            return Ok(Self { parts: Vec::new(), usage: Usage::default(), limits });
+        }
         Self::as_plain(file, limits).map_or_else(|| Self::by_library(file, limits), Ok)
     }
 
@@ -156,6 +162,9 @@ impl Validation {
     /// # Errors
     /// As [`Self::open`].
     pub fn open_for_detection(&self, file: &[u8], asked: Option<&FileFormat>) -> Result<Package> {
+        if is_compound_file(file) {
+            return legacy::open(file, self.limits);
+        }
         let mut source = ZipArchive::new(Cursor::new(file)).map_err(damaged)?;
         let [mut copy, mut plain_copy] = [(); 2].map(|()| ZipWriter::new(Cursor::new(Vec::new())));
         let mut plain = PlainParts::default();
@@ -191,6 +200,7 @@ impl Validation {
         Ok(Package {
             archive: copy.finish().map_err(damaged)?.into_inner(),
             plain: Some(plain).filter(|plain| !plain.middles.is_empty()),
+            legacy: None,
             limits: self.limits,
             file_bytes: file.len() as u64,
             has_merged_cells: self.usage.has_merged_cells,

@@ -9,6 +9,7 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{CellRange, FileFormat, quoted};
 use stevedore_types::{Error, Result, path_pattern, remedy};
 
+use super::legacy::LegacyWorkbook;
 use super::package::{Package, WorkbookLimits, damaged};
 use super::plain::PlainWorkbook;
 use super::values::{text_bytes, text_of};
@@ -35,7 +36,7 @@ pub(super) struct SheetCell<'a> {
 }
 
 /// The styles of the cells that are padded with zeros, by their positions.
-type PaddedCells = HashMap<(u32, u32), u32>;
+pub(super) type PaddedCells = HashMap<(u32, u32), u32>;
 
 /// A row in which some cell is not blank.
 #[derive(Debug, Default)]
@@ -67,11 +68,20 @@ impl Row<'_> {
 type EachRow<'a> = dyn FnMut(&Row<'_>) -> Result<ControlFlow<()>> + 'a;
 
 pub(crate) struct Workbook {
-    reader: Xlsx<Cursor<Vec<u8>>>,
-    plain: Option<PlainWorkbook>,
+    source: Source,
     pub(super) limits: WorkbookLimits,
     pub(super) file_bytes: u64,
     has_merged_cells: bool,
+}
+
+enum Source {
+    Xml(Box<XmlWorkbook>),
+    Legacy(Box<LegacyWorkbook>),
+}
+
+struct XmlWorkbook {
+    reader: Xlsx<Cursor<Vec<u8>>>,
+    plain: Option<PlainWorkbook>,
     /// Those of the sheet that was read last, unless the workbook is plain.
     padded_cells: Option<(String, PaddedCells)>,
 }
@@ -98,25 +108,32 @@ pub(super) fn contains(range: CellRange, (row, column): (u32, u32)) -> bool {
 
 impl Workbook {
     pub(crate) fn open(package: Package) -> Result<Self> {
-        let Package { archive, plain, limits, file_bytes, has_merged_cells, .. } = package;
-        let reader = Xlsx::new(Cursor::new(archive)).map_err(damaged)?;
-        Ok(Self {
-            reader,
-            plain: plain.map(PlainWorkbook::open).transpose()?,
-            limits,
-            file_bytes,
-            has_merged_cells,
-            padded_cells: None,
-        })
+        let Package { archive, plain, legacy, limits, file_bytes, has_merged_cells, .. } = package;
+        let source = match legacy {
+            Some(styles) => Source::Legacy(Box::new(LegacyWorkbook::open(archive, styles)?)),
+            None => Source::Xml(Box::new(XmlWorkbook {
+                reader: Xlsx::new(Cursor::new(archive)).map_err(damaged)?,
+                plain: plain.map(PlainWorkbook::open).transpose()?,
+                padded_cells: None,
+            })),
+        };
+        Ok(Self { source, limits, file_bytes, has_merged_cells })
     }
 
     pub(super) fn is_1904(&self) -> bool {
-        self.reader.has_1904_epoch()
+        match &self.source {
+            Source::Xml(workbook) => workbook.reader.has_1904_epoch(),
+            Source::Legacy(workbook) => workbook.reader.has_1904_epoch(),
+        }
     }
 
     /// The names of the visible or of the hidden worksheets.
     pub(crate) fn sheets(&self, visible: bool) -> Vec<String> {
-        let sheets = self.reader.sheets_metadata().iter().filter(|sheet| {
+        let all = match &self.source {
+            Source::Xml(workbook) => workbook.reader.sheets_metadata(),
+            Source::Legacy(workbook) => workbook.reader.sheets_metadata(),
+        };
+        let sheets = all.iter().filter(|sheet| {
             sheet.typ == SheetType::WorkSheet && (sheet.visible == SheetVisible::Visible) == visible
         });
         sheets.map(|sheet| sheet.name.clone()).collect()
@@ -219,7 +236,10 @@ impl Workbook {
         if !self.has_merged_cells {
             return Ok(None);
         }
-        let merged = self.reader.merge_cells_by_sheet_name(sheet).map_err(damaged)?;
+        let merged = match &mut self.source {
+            Source::Xml(workbook) => workbook.reader.merge_cells_by_sheet_name(sheet).map_err(damaged)?,
+            Source::Legacy(workbook) => workbook.reader.merge_cells_by_sheet_name(sheet).map_err(damaged)?,
+        };
         Ok(merged.iter().find(|cells| contains(data, cells.end)).map(|cells| {
             let (start, end) = (cell_name(cells.start), cell_name(cells.end));
             format!("merged cells, such as {start}:{end}, have a value only in their first cell")
@@ -231,8 +251,29 @@ impl Workbook {
         self.read_rows(sheet, range, each).map_err(|e| e.context(label(sheet)))
     }
 
+    fn read_rows(&mut self, sheet: &str, range: CellRange, each: &mut EachRow<'_>) -> Result<()> {
+        let workbook = match &mut self.source {
+            Source::Xml(workbook) => return workbook.read_rows(sheet, range, &self.limits, each),
+            Source::Legacy(workbook) => workbook,
+        };
+        let values = workbook.values(sheet)?;
+        let mut rows = RowCollector::new(range, &self.limits, workbook.paddings(), each);
+        if workbook.read(sheet, &values, |cell| rows.add(cell))?.is_break() {
+            Ok(())
+        } else {
+            rows.end_row().map(drop)
+        }
+    }
+}
+
+impl XmlWorkbook {
     /// Calamine returns either the style or the formula of a cell, so the styles take a pass of their own.
-    fn find_padded_cells(&mut self, sheet: &str, paddings: &[Option<ZeroPadding>]) -> Result<()> {
+    fn find_padded_cells(
+        &mut self,
+        sheet: &str,
+        paddings: &[Option<ZeroPadding>],
+        limits: &WorkbookLimits,
+    ) -> Result<()> {
         if self.plain.is_some() || self.padded_cells.as_ref().is_some_and(|(name, _)| name == sheet) {
             return Ok(());
         }
@@ -242,22 +283,27 @@ impl Workbook {
         while let Ok(Some((cell, style))) = cells.next_cell_with_style_id() {
             if paddings.get(style).is_some_and(Option::is_some) {
                 padded.insert(cell.get_position(), style as u32);
-                self.limits.check_memory((padded.capacity() * size_of::<[u32; 4]>()) as u64)?;
+                limits.check_memory((padded.capacity() * size_of::<[u32; 4]>()) as u64)?;
             }
         }
         self.padded_cells = Some((sheet.to_owned(), padded));
         Ok(())
     }
 
-    fn read_rows(&mut self, sheet: &str, range: CellRange, each: &mut EachRow<'_>) -> Result<()> {
-        let (max_bytes, is_1904) = (self.limits.text.record_bytes(), self.is_1904());
+    fn read_rows(
+        &mut self,
+        sheet: &str,
+        range: CellRange,
+        limits: &WorkbookLimits,
+        each: &mut EachRow<'_>,
+    ) -> Result<()> {
+        let is_1904 = self.reader.has_1904_epoch();
         let paddings =
             ZeroPadding::of_styles(self.reader.worksheet_cells_reader(sheet).map_err(damaged)?.styles());
         if !paddings.is_empty() {
-            self.find_padded_cells(sheet, &paddings)?;
+            self.find_padded_cells(sheet, &paddings, limits)?;
         }
-        let paddings = paddings.as_slice();
-        let mut rows = RowCollector { range, max_bytes, paddings, each, row: Row::default(), previous: None };
+        let mut rows = RowCollector::new(range, limits, &paddings, each);
         let mut cells = self.reader.worksheet_cells_reader(sheet).map_err(damaged)?;
         let mut probe = Vec::new();
         while let Some(cell) =
@@ -298,7 +344,23 @@ struct RowCollector<'a, 'e, 'f> {
     previous: Option<(u32, u32)>,
 }
 
-impl<'a> RowCollector<'a, '_, '_> {
+impl<'a, 'e, 'f> RowCollector<'a, 'e, 'f> {
+    fn new(
+        range: CellRange,
+        limits: &WorkbookLimits,
+        paddings: &'a [Option<ZeroPadding>],
+        each: &'e mut EachRow<'f>,
+    ) -> Self {
+        Self {
+            range,
+            max_bytes: limits.text.record_bytes(),
+            paddings,
+            each,
+            row: Row::default(),
+            previous: None,
+        }
+    }
+
     fn located(&self, error: Error) -> Error {
         self.previous
             .into_iter()

@@ -20,7 +20,7 @@ impl ZeroPadding {
         if paddings.iter().any(Option::is_some) { paddings } else { Vec::new() }
     }
 
-    fn parse(code: &str) -> Option<Self> {
+    pub(super) fn parse(code: &str) -> Option<Self> {
         let mask = code.split(';').next()?.replace(['\\', '"'], "");
         let digits = mask.matches('0').count();
         let is_mask = mask.starts_with('0') && mask.ends_with('0') && mask.chars().all(|c| "0- ".contains(c));

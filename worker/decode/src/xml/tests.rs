@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use arrow::array::AsArray as _;
-use bytes::Bytes;
 use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_types::sql_type::SqlType;
 
@@ -16,7 +15,7 @@ use crate::text::{TextInput, text_decoder};
 fn read_in_pieces(row_tag: &str, file: &[u8], size: usize) -> Vec<String> {
     let format = FileFormat { row_tag: row_tag.to_owned(), ..FileFormat::defaults(FormatKind::Xml) };
     let limits = TextLimits { block_bytes: size, max_record_bytes: 1000 };
-    let mut input = TextInput::new(&format, Compression::None, DecompressLimits::default(), limits).unwrap();
+    let input = TextInput::new(&format, Compression::None, DecompressLimits::default(), limits).unwrap();
     let row = OutputColumn {
         name: "row".to_owned(),
         ty: None,
@@ -40,9 +39,8 @@ fn read_in_pieces(row_tag: &str, file: &[u8], size: usize) -> Vec<String> {
         }
         Ok(())
     };
-    let pushed =
-        file.chunks(size).try_for_each(|piece| input.push(&Bytes::copy_from_slice(piece), &mut each));
-    let error = pushed.and_then(|()| input.finish(&mut each)).err();
+    let error =
+        input.read(crate::decompress::StoredFile::in_pieces(file, size), &mut |read| each(read.block)).err();
     found.extend(error.map(|error| error.message().to_owned()));
     found
 }

@@ -1,11 +1,11 @@
 //! Fetches as much of a file as format detection needs: its first bytes, those of its decompressed content, or those of each
 //! member of an archive.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stevedore_decode::decompress::{ContentHead, HeadReader};
-use stevedore_decode::limits::DecompressLimits;
+use stevedore_decode::decompress::{ContentHead, HeadLimits, StoredFile, is_packed, read_heads};
 use stevedore_decode::sniff::{
     BRIEF_HEAD_BYTES, Detection, ENCODING_OPTIONS, HEAD_BYTES, Head, detect, detect_briefly,
     detect_in_encoding,
@@ -13,12 +13,10 @@ use stevedore_decode::sniff::{
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::{PinnedFile, Store};
 use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::read::{WorkerResources, version_of};
+use crate::read::{WorkerResources, on_demand, spawn_unpacking, stored_file, version_of};
 
-/// The size of each request after the first.
-const REQUEST_BYTES: u64 = 1 << 20;
 /// Up to this size, reading a whole file costs about as much as reading its brief head.
 pub(super) const SMALL_BYTES: u64 = 64 << 10;
 /// The options that select the content, and do not apply to it again.
@@ -42,60 +40,60 @@ pub(super) struct Examined {
     pub(super) is_plain: bool,
 }
 
+#[derive(Clone)]
 struct Examiner {
     path: String,
     asked: Option<FileFormat>,
-    max_bytes: usize,
     extent: Extent,
-    limits: DecompressLimits,
-    reader: Option<HeadReader>,
-    examined: Examined,
+    limits: HeadLimits,
+    spill_dir: Arc<Path>,
 }
 
 impl Examiner {
-    fn new(path: &str, asked: Option<&FileFormat>, extent: Extent, limits: DecompressLimits) -> Self {
-        let max_bytes = if extent == Extent::Brief { BRIEF_HEAD_BYTES } else { HEAD_BYTES };
+    fn new(path: &str, asked: Option<&FileFormat>, extent: Extent, resources: &WorkerResources) -> Self {
+        let (max_bytes, max_members) = match extent {
+            Extent::Brief => (BRIEF_HEAD_BYTES, 1),
+            Extent::Members(members) => (HEAD_BYTES, members),
+        };
+        let limits =
+            HeadLimits { decompress: resources.settings.limits.decompress(), max_bytes, max_members };
         Self {
             path: path.to_owned(),
             asked: asked.cloned(),
-            max_bytes,
             extent,
             limits,
-            reader: None,
-            examined: Examined::default(),
+            spill_dir: Arc::clone(&resources.spill_dir),
         }
     }
 
-    /// Takes the next bytes of the file, and returns whether more are wanted. CPU-bound.
-    fn push(&mut self, bytes: &Bytes, is_last: bool) -> Result<bool> {
-        let head = Head { name: &self.path, bytes, is_whole: is_last };
-        let members = if let Extent::Members(members) = self.extent { members } else { 1 };
-        let reader = match self.reader.take() {
-            None => HeadReader::open(head, self.asked.as_ref(), self.limits, self.max_bytes, members)?,
-            reader => reader,
-        };
-        let Some(mut reader) = reader else {
+    /// Returns `None` if the first bytes of the file are not enough. CPU-bound.
+    fn examine_head(&self, bytes: &Bytes, size: u64) -> Result<Option<Examined>> {
+        let head = Head { name: &self.path, bytes, is_whole: bytes.len() as u64 == size };
+        if !is_packed(head, self.asked.as_ref())? {
             let found = self.detect(Head { name: "", ..head })?;
-            self.examined =
-                Examined { found: found.into_iter().map(|found| (None, found)).collect(), is_plain: true };
-            return Ok(false);
-        };
-        let mut result = Ok(());
-        let wants_more = reader.push(bytes, is_last, &mut |head| {
-            if result.is_ok() {
-                result = self.add(head);
-            }
-        })?;
-        self.reader = Some(reader);
-        result.map(|()| wants_more)
+            return Ok(Some(Examined {
+                found: found.into_iter().map(|found| (None, found)).collect(),
+                is_plain: true,
+            }));
+        }
+        // Detection takes longer than unpacking, so it waits until the bytes have proved to be enough.
+        let mut heads = Vec::new();
+        let file = StoredFile::from_head(bytes, size, &self.spill_dir);
+        match read_heads(file, &self.path, self.asked.as_ref(), self.limits, &mut |head| heads.push(head)) {
+            Err(error) if error.kind() == ErrorKind::Cancelled => Ok(None),
+            read => read.and_then(|()| self.examine_members(heads)).map(Some),
+        }
     }
 
-    fn add(&mut self, ContentHead { member, bytes, is_whole }: ContentHead) -> Result<()> {
-        let label = member.as_deref().map(stevedore_decode::errors::member);
-        let found = self.detect(Head { name: "", bytes: &bytes, is_whole });
-        let found = found.map_err(|error| label.into_iter().fold(error, Error::context))?;
-        self.examined.found.extend(found.map(|found| (member, found)));
-        Ok(())
+    fn examine_members(&self, heads: Vec<ContentHead>) -> Result<Examined> {
+        let mut examined = Examined::default();
+        for ContentHead { member, bytes, is_whole } in heads {
+            let label = member.as_deref().map(stevedore_decode::errors::member);
+            let found = self.detect(Head { name: "", bytes: &bytes, is_whole });
+            let found = found.map_err(|error| label.into_iter().fold(error, Error::context))?;
+            examined.found.extend(found.map(|found| (member, found)));
+        }
+        Ok(examined)
     }
 
     /// Detects the format of content that needs no unpacking.
@@ -140,18 +138,23 @@ pub(super) async fn examine(
     extent: Extent,
     resources: &WorkerResources,
 ) -> Result<Examined> {
-    let mut examiner = Examiner::new(path, asked, extent, resources.settings.limits.decompress());
-    let mut range = 0..file.size().min(examiner.max_bytes as u64);
-    loop {
-        let (bytes, is_last) = (file.read_range(range.clone()).await?, range.end == file.size());
-        let wants_more;
-        (wants_more, examiner) =
-            resources.cpu.run(move || Ok((examiner.push(&bytes, is_last)?, examiner))).await?;
-        if !wants_more {
-            return Ok(examiner.examined);
-        }
-        range = range.end..file.size().min(range.end + REQUEST_BYTES);
+    let examiner = Examiner::new(path, asked, extent, resources);
+    let (size, head) =
+        (file.size(), file.read_range(0..file.size().min(examiner.limits.max_bytes as u64)).await?);
+    let (first, bytes) = (examiner.clone(), head.clone());
+    if let Some(examined) = resources.cpu.run(move || first.examine_head(&bytes, size)).await? {
+        return Ok(examined);
     }
+    let (file, reader) = (file.clone(), examiner.clone());
+    let heads = spawn_unpacking(move || {
+        let rest = on_demand(file.clone(), head.len() as u64);
+        let stored = stored_file(&file, [Ok(head)].into_iter().chain(rest), &reader.spill_dir);
+        let mut heads = Vec::new();
+        read_heads(stored, &reader.path, reader.asked.as_ref(), reader.limits, &mut |head| heads.push(head))?;
+        Ok(heads)
+    })
+    .await?;
+    resources.cpu.run(move || examiner.examine_members(heads)).await
 }
 
 /// Examines the small ones of some files briefly, with one read and one CPU job, because the handoffs between threads cost more
@@ -165,13 +168,12 @@ pub(super) async fn examine_small(
     let is_small = |task: &&FileTask| task.size <= SMALL_BYTES;
     let files = tasks.iter().filter(is_small).map(|task| (task.path.clone(), version_of(task))).collect();
     let mut contents = store.read_small(files).await.into_iter();
-    let (tasks, asked, limits) = (tasks.to_vec(), asked.clone(), resources.settings.limits.decompress());
+    let (tasks, asked, shared) = (tasks.to_vec(), asked.clone(), resources.clone());
     let examine = move |task: &FileTask| {
         let bytes = is_small(&task).then(|| contents.next()?.ok())??;
         let head = bytes.slice(..bytes.len().min(BRIEF_HEAD_BYTES));
-        let mut examiner = Examiner::new(&task.path, Some(&asked), Extent::Brief, limits);
-        examiner.push(&head, head.len() as u64 == task.size).ok().filter(|wants_more| !wants_more)?;
-        let (_, found) = examiner.examined.found.pop()?;
+        let examiner = Examiner::new(&task.path, Some(&asked), Extent::Brief, &shared);
+        let (_, found) = examiner.examine_head(&head, task.size).ok()??.found.pop()?;
         (found.look.format.kind != FormatKind::Xlsx).then_some(found)
     };
     resources.cpu.run(move || Ok(tasks.iter().map(examine).collect())).await.unwrap_or_default()

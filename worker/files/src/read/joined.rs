@@ -5,12 +5,14 @@
 //! falls back to [`super::small`], which decodes the files one by one.
 
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arrow::array::RecordBatch;
 use bytes::Bytes;
 use stevedore_decode::blocks::TextBlock;
+use stevedore_decode::decompress::StoredFile;
 use stevedore_decode::findings::FileKey;
 use stevedore_decode::parquet;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch, JoinedRows};
@@ -79,7 +81,8 @@ pub(super) async fn decode(
                 .map(|job| Some((whole_input(job).ok()?, findings_key(&job.task))))
                 .collect::<Option<_>>()?;
             let decoder = Arc::clone(text?);
-            Box::new(move || decode_text(inputs, &files, decoder.as_ref(), &spec, room))
+            let spill_dir = Arc::clone(&jobs.first()?.resources.spill_dir);
+            Box::new(move || decode_text(inputs, &files, &spill_dir, decoder.as_ref(), &spec, room))
         }
         _ => return None,
     };
@@ -109,13 +112,15 @@ fn decode_parquet(files: &[Bytes], spec: &DecodeSpec, room: usize) -> Option<Dec
 fn decode_text(
     inputs: Vec<(TextInput, FileKey)>,
     files: &[Bytes],
+    spill_dir: &Path,
     decoder: &dyn BlockDecoder,
     spec: &DecodeSpec,
     room: usize,
 ) -> Option<Decoded> {
     let (mut blocks, mut text_room) = (Vec::with_capacity(files.len()), room / (1 + DECODED_FACTOR as usize));
     for ((input, key), file) in inputs.into_iter().zip(files) {
-        let block = input.only_block(file).filter(|_| !spec.may_hold_file())?;
+        let block =
+            input.only_block(StoredFile::from_bytes(file, spill_dir)).filter(|_| !spec.may_hold_file())?;
         spec.end_files(&[key]);
         text_room = text_room.checked_sub(block.bytes.len())?;
         blocks.push(block);

@@ -31,7 +31,6 @@ mod text_part;
 mod text_totals;
 mod whole_records;
 pub(crate) mod xlsx;
-mod zip_ahead;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -66,8 +65,10 @@ use stevedore_storage::Store;
 use stevedore_types::file_format::{ChangeFormat, FileFormat, FormatKind};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
+pub(crate) use text::{spawn_unpacking, stored_file};
 pub use text_part::count_lines;
 pub use text_part::guess_start;
+pub(crate) use text_part::on_demand;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 pub use xlsx::sheet_names;

@@ -5,16 +5,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parquet::file::metadata::ParquetMetaData;
-use stevedore_decode::decompress::{Decompressor, PIECE, parquet_codec};
+use stevedore_decode::decompress::{PIECE, StoredFile, decompress, parquet_codec};
 use stevedore_decode::parquet::{Footer, TAIL_BYTES, read_footer};
 use stevedore_decode::sniff::HEAD_BYTES;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::Compression;
 use stevedore_types::{Error, ErrorKind, Result};
+use tokio::runtime::Handle;
 
 use super::columnar::{Ranges, max_held_bytes};
 use super::resources::ReadPriority;
-use super::{Reservation, WorkerResources};
+use super::{Reservation, WorkerResources, spawn_unpacking};
 
 /// The memory reserved for each compressed byte. A file that needs more is decompressed twice.
 const EXPECTED_RATIO: u64 = 8;
@@ -142,25 +143,21 @@ impl CompressedFile {
 
     /// Decompresses the whole file, but holds only the last `kept_bytes` of its content.
     async fn decompress(&self, kept_bytes: u64, resources: &WorkerResources) -> Result<Tail> {
-        let mut decompressor = Decompressor::new(self.codec, resources.settings.limits.decompress())?;
-        let mut buffer = TailBuffer::new(kept_bytes as usize, max_held_bytes(resources));
-        let mut start = 0;
-        while start < self.size {
-            let end = self.size.min(start + resources.settings.chunk_bytes);
-            let is_last = end == self.size;
-            let chunk = self.ranges.read_one(start..end).await?;
-            let push = move || {
-                let mut append = |piece: &[u8]| buffer.append(piece);
-                decompressor.push(&chunk, &mut append)?;
-                if is_last {
-                    decompressor.finish(&mut append)?;
-                }
-                Ok((decompressor, buffer))
-            };
-            (decompressor, buffer) = resources.cpu.run(push).await?;
-            start = end;
-        }
-        Ok(Tail { bytes: Bytes::from(Vec::from(buffer.kept)), content_size: buffer.content_size })
+        let (ranges, size, codec) = (self.ranges.clone(), self.size, self.codec);
+        let resources = resources.clone();
+        spawn_unpacking(move || {
+            let step = resources.settings.chunk_bytes.max(1);
+            let chunks = (0..size)
+                .step_by(step as usize)
+                .map(|start| Handle::current().block_on(ranges.read_one(start..size.min(start + step))));
+            let file = StoredFile::new(size, chunks, &resources.spill_dir);
+            let mut buffer = TailBuffer::new(kept_bytes as usize, max_held_bytes(&resources));
+            decompress(file, codec, resources.settings.limits.decompress(), &mut |piece| {
+                buffer.append(piece)
+            })?;
+            Ok(Tail { bytes: Bytes::from(Vec::from(buffer.kept)), content_size: buffer.content_size })
+        })
+        .await
     }
 }
 

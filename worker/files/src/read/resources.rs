@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -155,11 +156,6 @@ impl CpuPool {
     /// Like [`Self::run_writing`], for a job that reports its own result and does not panic.
     pub(crate) fn start_writing(&self, job: impl FnOnce() + Send + 'static) {
         self.submit(|jobs| &mut jobs.writing, Box::new(job));
-    }
-
-    /// Like [`Self::start_writing`], with the priority of [`Self::run`].
-    pub(super) fn start_decoding(&self, job: impl FnOnce() + Send + 'static) {
-        self.submit(|jobs| &mut jobs.decoding, Box::new(job));
     }
 
     async fn run_in<T: Send + 'static>(
@@ -413,6 +409,8 @@ pub struct WorkerResources {
     pub memory: MemoryBudget,
     /// Limits and read-ahead.
     pub settings: ReadSettings,
+    /// For the zip archives that must be copied before they can be read.
+    pub spill_dir: Arc<Path>,
 }
 
 /// Operator-configured limits on what one file may require.
@@ -490,6 +488,7 @@ impl WorkerResources {
             cpu: CpuPool::new(threads)?,
             memory: MemoryBudget::new(memory_bytes),
             settings: ReadSettings::default(),
+            spill_dir: std::env::temp_dir().into(),
         })
     }
 }

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use stevedore_decode::decompress::StoredFile;
 use stevedore_decode::parquet::PassthroughTarget;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
 use stevedore_decode::text::{BlockDecoder, MemberBlock, TextInput, text_decoder};
@@ -130,14 +131,21 @@ async fn decode_each(jobs: &[FileJob], text: Option<Arc<dyn BlockDecoder>>, mut 
     };
     let inputs: Vec<_> = jobs.iter().map_while(input).collect();
     let checksums = first.checksums;
+    let spill_dir = Arc::clone(&first.resources.spill_dir);
     let decode = move || {
         let decoded = inputs.into_iter().map_while(|(front, stored, bytes, key)| {
             let Decoded { batches, end } = match front.zip(text.as_deref()) {
-                Some((front, decoder)) => decode_text(front, &bytes, decoder, &mut room),
+                Some((front, decoder)) => {
+                    decode_text(front, StoredFile::from_bytes(&bytes, &spill_dir), decoder, &mut room)
+                }
                 None => decode_binary(&spec, stored.as_ref(), &bytes, &mut room),
             }?;
             spec.end_files(&[key]);
-            let end = end.map(|totals| FileTotals { checksum: checksums.of(&bytes), ..totals });
+            let end = end.map(|totals| FileTotals {
+                bytes: bytes.len() as u64,
+                checksum: checksums.of(&bytes),
+                ..totals
+            });
             Some(Decoded { batches, end })
         });
         Ok(decoded.collect())
@@ -172,8 +180,8 @@ fn decode_binary(
 
 /// Decodes a whole text file. Returns `None` if it exceeds the remaining `room`.
 fn decode_text(
-    mut front: TextInput,
-    bytes: &Bytes,
+    front: TextInput,
+    file: StoredFile<'_>,
     decoder: &dyn BlockDecoder,
     room: &mut usize,
 ) -> Option<Decoded> {
@@ -198,7 +206,6 @@ fn decode_text(
             }
         }
     };
-    let read = front.read(bytes, true, &mut each);
-    let totals = FileTotals { bytes: bytes.len() as u64, ..totals.finish().with_note(front.note()) };
-    (!is_too_large).then_some(Decoded { batches, end: read.map(|()| totals) })
+    let end = front.read(file, &mut each).map(|note| totals.finish().with_note(note));
+    (!is_too_large).then_some(Decoded { batches, end })
 }

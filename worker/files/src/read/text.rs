@@ -3,17 +3,21 @@
 //!
 //! The splitting thread reads a file in the page cache directly. Small files take another path ([`super::small`]).
 
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use stevedore_decode::blocks::TextBlock;
+use stevedore_decode::decompress::StoredFile;
 use stevedore_decode::limits::TextLimits;
 use stevedore_decode::spec::DecodedBatch;
 use stevedore_decode::text::{BlockDecoder, EachMemberBlock, MemberBlock, TextInput, text_decoder};
 use stevedore_storage::PinnedFile;
 use stevedore_types::file_format::Compression;
 use stevedore_types::{Error, Result};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::ahead::Sequential;
@@ -22,7 +26,6 @@ use super::open::{open, part_of};
 use super::resources::{CpuPool, Reservation, WorkerResources};
 use super::text_part::{PartSplitter, WINDOW_BYTES, on_demand};
 use super::text_totals::{BlockInfo, TextTotals};
-use super::zip_ahead::ZipAhead;
 use super::{FileJob, FileTotals};
 
 /// The memory needed to decode a block, as a multiple of its text size.
@@ -57,32 +60,57 @@ struct SplitEnd {
 }
 
 impl TextReader {
-    fn is_done(&self) -> bool {
-        match self {
-            Self::Whole(input) => input.is_done(),
-            Self::Part(part) => part.is_done(),
-        }
-    }
-
-    fn push(&mut self, bytes: &Bytes, each: &mut EachMemberBlock<'_>) -> Result<()> {
-        match self {
-            Self::Whole(input) => input.read(bytes, false, each),
-            Self::Part(part) => part.push(bytes, &mut |block| each(block.into())),
-        }
-    }
-
-    fn finish(&mut self, each: &mut EachMemberBlock<'_>) -> Result<SplitEnd> {
+    /// Blocks.
+    fn split(
+        self,
+        file: &PinnedFile,
+        mut chunks: impl Iterator<Item = Result<Bytes>>,
+        spill_dir: &Path,
+        each: &mut EachMemberBlock<'_>,
+    ) -> Result<SplitEnd> {
         match self {
             Self::Whole(input) => {
-                input.read(&Bytes::new(), true, each)?;
-                Ok(SplitEnd { next_start: None, note: input.note() })
+                let note = input.read(stored_file(file, chunks, spill_dir), each)?;
+                Ok(SplitEnd { next_start: None, note })
             }
-            Self::Part(part) => {
-                part.finish(&mut |block| each(block.into()))?;
+            Self::Part(mut part) => {
+                let each = &mut |block: TextBlock| each(block.into());
+                while !part.is_done()
+                    && let Some(chunk) = chunks.next()
+                {
+                    part.push(&chunk?, each)?;
+                }
+                part.finish(each)?;
                 Ok(SplitEnd { next_start: Some(part.next_start()), note: None })
             }
         }
     }
+}
+
+/// For a blocking thread of the runtime.
+pub(crate) fn stored_file<'a>(
+    file: &'a PinnedFile,
+    chunks: impl Iterator<Item = Result<Bytes>> + 'a,
+    spill_dir: &'a Path,
+) -> StoredFile<'a> {
+    let stored = StoredFile::new(file.size(), chunks, spill_dir);
+    if !file.can_split() {
+        return stored;
+    }
+    stored.with_ranges(|range| Handle::current().block_on(file.read_range(range)))
+}
+
+/// Runs a library's decompressor on a thread that may wait for the store.
+pub(crate) fn spawn_unpacking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> impl Future<Output = Result<T>> {
+    tokio::task::spawn_blocking(work).map(|ended| match ended {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => {
+            Err(Error::bad_data("the file cannot be decompressed: the decompressor failed"))
+        }
+        Err(_) => Err(gone()),
+    })
 }
 
 pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
@@ -118,9 +146,12 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
         Some(cached) => {
             let (step, end) = (settings.chunk_bytes.max(1), range.end);
             let chunks = range.step_by(step as usize).map(move |at| cached.read(at..end.min(at + step)));
-            cut_and_decode(job, front, checksum, decoder, chunks.chain(rest)).await?
+            cut_and_decode(job, file, front, checksum, decoder, chunks.chain(rest)).await?
         }
-        None => fetched_ahead(job, front, checksum, decoder, reading.chunks(file, range), rest).await?,
+        None => {
+            let chunks = reading.chunks(file.clone(), range);
+            fetched_ahead(job, file, front, checksum, decoder, chunks, rest).await?
+        }
     };
     totals.lines = totals.lines.saturating_sub(task.lines_before);
     Ok(totals)
@@ -162,6 +193,7 @@ enum Feed {
 
 async fn fetched_ahead(
     job: &FileJob,
+    file: PinnedFile,
     front: TextReader,
     checksum: Option<RangeChecksum>,
     decoder: Arc<dyn BlockDecoder>,
@@ -186,65 +218,44 @@ async fn fetched_ahead(
         Ok::<(), Error>(())
     };
     let ((), totals) =
-        tokio::try_join!(feeding, cut_and_decode(job, front, checksum, decoder, fed.chain(rest)))?;
+        tokio::try_join!(feeding, cut_and_decode(job, file, front, checksum, decoder, fed.chain(rest)))?;
     Ok(totals)
 }
 
 /// `chunks` may block, because the splitting thread consumes it.
 async fn cut_and_decode(
     job: &FileJob,
-    mut front: TextReader,
+    file: PinnedFile,
+    front: TextReader,
     mut checksum: Option<RangeChecksum>,
     decoder: Arc<dyn BlockDecoder>,
     chunks: impl Iterator<Item = Result<Bytes>> + Send + 'static,
 ) -> Result<FileTotals> {
     let (cut, blocks) = mpsc::channel::<MemberBlock>(1);
     let size = job.task.size;
-    let is_read_whole = matches!(front, TextReader::Whole(_)) && job.spec.records_per_member.is_none();
-    let chunks = ZipAhead::new(chunks.fuse(), is_read_whole.then_some(&job.spec.format), &job.resources);
-    if let TextReader::Whole(input) = &mut front {
-        input.take_members_from(chunks.members());
-    }
-    let cutting = tokio::task::spawn_blocking(move || {
-        let chunks = chunks.inspect(|chunk| {
-            if let (Some(checksum), Ok(bytes)) = (&mut checksum, chunk) {
+    let spill_dir = Arc::clone(&job.resources.spill_dir);
+    let cutting = spawn_unpacking(move || {
+        let chunks = chunks.fuse().map(|chunk| {
+            if cut.is_closed() {
+                return Err(gone());
+            }
+            if let (Some(checksum), Ok(bytes)) = (&mut checksum, &chunk) {
                 checksum.push(bytes);
             }
+            chunk
         });
-        let SplitEnd { next_start, note } = cut_blocks(front, chunks, &cut)?;
+        let mut each = |block| cut.blocking_send(block).map_err(|_| gone());
+        let SplitEnd { next_start, note } = front.split(&file, chunks, &spill_dir, &mut each)?;
         let end = next_start.unwrap_or(size);
-        Ok::<_, Error>((end, note, checksum.and_then(|checksum| checksum.value(end))))
+        Ok((end, note, checksum.and_then(|checksum| checksum.value(end))))
     });
     let totals = decode_blocks(job, decoder, blocks).await?;
-    let (end, note, checksum) = cutting
-        .await
-        .map_err(|e| Error::internal(format!("splitting the file into blocks failed: {e}")))??;
+    let (end, note, checksum) = cutting.await?;
     Ok(FileTotals { bytes: end.saturating_sub(job.task.range_start), checksum, ..totals.with_note(note) })
 }
 
 pub(super) fn gone() -> Error {
     Error::cancelled("the consumer stopped reading this file")
-}
-
-fn cut_blocks(
-    mut front: TextReader,
-    mut chunks: impl Iterator<Item = Result<Bytes>>,
-    cut: &mpsc::Sender<MemberBlock>,
-) -> Result<SplitEnd> {
-    let mut each = |block: MemberBlock| cut.blocking_send(block).map_err(|_| gone());
-    let guarded = std::panic::AssertUnwindSafe(|| {
-        while !front.is_done()
-            && let Some(chunk) = chunks.next()
-        {
-            if cut.is_closed() {
-                return Err(gone());
-            }
-            front.push(&chunk?, &mut each)?;
-        }
-        front.finish(&mut each)
-    });
-    std::panic::catch_unwind(guarded)
-        .unwrap_or_else(|_| Err(Error::bad_data("the file cannot be decompressed: the decompressor failed")))
 }
 
 /// The decoded rows of a block.

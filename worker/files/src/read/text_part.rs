@@ -127,7 +127,7 @@ async fn read_head(
 }
 
 /// The rest of a file from `start`, fetched only as it is consumed. Blocks, so it must not run on a core thread.
-pub(super) fn on_demand(file: PinnedFile, start: u64) -> impl Iterator<Item = Result<Bytes>> + Send {
+pub(crate) fn on_demand(file: PinnedFile, start: u64) -> impl Iterator<Item = Result<Bytes>> + Send {
     let (runtime, size) = (Handle::current(), file.size());
     let from = move |start: u64, bytes: u64| (start < size).then(|| start..size.min(start + bytes));
     let next =

@@ -72,7 +72,7 @@ async fn fetch(
     checksums: Checksums,
     open: impl FnOnce(&Validation, &Bytes) -> Result<Package> + Send + 'static,
 ) -> Result<Fetched> {
-    let WorkerResources { cpu, memory, settings } = resources;
+    let WorkerResources { cpu, memory, settings, .. } = resources;
     let limits = limits_of(settings, memory.bytes());
     // Validation copies the file.
     let file_bytes = task.size.saturating_mul(2);

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use arrow::array::AsArray;
-use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use stevedore_decode::limits::{DecompressLimits, TextLimits};
@@ -74,7 +73,7 @@ impl File {
         spec.record_fields = Some(width);
         let decoder = text_decoder(Arc::new(spec))?;
         let limits = TextLimits { block_bytes: self.block_bytes, ..TextLimits::default() };
-        let mut input = TextInput::new(&format, Compression::None, DecompressLimits::default(), limits)?;
+        let input = TextInput::new(&format, Compression::None, DecompressLimits::default(), limits)?;
         let mut table = Table { names: Vec::new(), rows: Vec::new() };
         let mut each = |block: stevedore_decode::blocks::TextBlock| {
             table.names = block.header.iter().flat_map(|header| header.fields()).cloned().collect();
@@ -88,10 +87,10 @@ impl File {
             }
             Ok(())
         };
-        for piece in self.bytes.chunks(self.block_bytes) {
-            input.push(&Bytes::copy_from_slice(piece), &mut each)?;
-        }
-        input.finish(&mut each)?;
+        input.read(
+            stevedore_decode::decompress::StoredFile::in_pieces(&self.bytes, self.block_bytes),
+            &mut |read| each(read.block),
+        )?;
         Ok(table)
     }
 }

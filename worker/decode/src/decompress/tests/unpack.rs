@@ -5,18 +5,17 @@ use super::*;
 
 /// Returns the content, with each member as `<path>content;`.
 fn unpack_with(name: &str, file: &[u8], limits: DecompressLimits, piece: usize) -> Result<String> {
-    let mut unpacker = Unpacker::new(name, &FileFormat::defaults(FormatKind::Csv), limits);
     let mut out = Vec::new();
-    for piece in file.chunks(piece).chain([&[][..]]) {
-        unpacker.push(piece, piece.is_empty(), &mut |event| {
-            match event {
-                Unpacked::Begin(path) => out.extend(format!("<{path}>").bytes()),
-                Unpacked::Data(bytes) => out.extend(bytes),
-                Unpacked::End => out.push(b';'),
-            }
-            Ok(())
-        })?;
-    }
+    let format = FileFormat::defaults(FormatKind::Csv);
+    crate::decompress::unpack(StoredFile::in_pieces(file, piece), name, &format, limits, &mut |event| {
+        match event {
+            Unpacked::Read(_) => {}
+            Unpacked::Begin(path) => out.extend(format!("<{path}>").bytes()),
+            Unpacked::Data(bytes) => out.extend(bytes),
+            Unpacked::End => out.push(b';'),
+        }
+        Ok(())
+    })?;
     Ok(String::from_utf8_lossy(&out).into_owned())
 }
 
@@ -29,7 +28,9 @@ fn unpack(name: &str, file: &[u8]) -> Result<String> {
 
 fn tar_entry(name: &str, kind: u8, size: &[u8], content: &[u8]) -> Vec<u8> {
     let mut entry = vec![0; 512];
-    for (at, field) in [(0, name.as_bytes()), (124, size), (148, b"        "), (156, &[kind])] {
+    for (at, field) in
+        [(0, name.as_bytes()), (124, size), (148, b"        "), (156, &[kind]), (257, b"ustar\x0000")]
+    {
         entry[at..at + field.len()].copy_from_slice(field);
     }
     let checksum: u32 = entry.iter().copied().map(u32::from).sum();
@@ -42,7 +43,7 @@ fn tar_entry(name: &str, kind: u8, size: &[u8], content: &[u8]) -> Vec<u8> {
 #[test]
 fn codecs_are_identified_by_content() {
     let text = String::from_utf8(sample()[..2000].to_vec()).unwrap();
-    for codec in CODECS.into_iter().filter(|codec| *codec != Compression::Zip) {
+    for codec in CODECS {
         let (file, own_name) =
             (compress(codec, text.as_bytes()), format!("a.{}", codec.extension().unwrap()));
         assert_eq!(unpack(&own_name, &file).unwrap(), text, "{codec}");
@@ -83,6 +84,47 @@ fn tar_sizes_may_be_binary_or_in_a_pax_header() {
     ];
     assert_eq!(unpack("x", &entries.concat()).unwrap(), "<a>1\n;<b>2\n;");
     assert!(unpack("x", &entries[..4].concat()).unwrap_err().to_string().contains("tar stream is truncated"));
+}
+
+#[test]
+fn a_tar_may_have_a_label_but_no_huge_name_or_holes() {
+    let (file, end) = (tar_entry("a", b'0', b"2", b"1\n"), vec![0; 1024]);
+    let after = |first: Vec<u8>| {
+        unpack_with("x", &[first, file.clone(), end.clone()].concat(), DecompressLimits::default(), PIECE)
+    };
+    assert_eq!(after(tar_entry("label", b'V', b"", b"")).unwrap(), "<a>1\n;");
+    let error = after(tar_entry("name", b'L', b"10000000", &vec![b'n'; 2 << 20])).unwrap_err();
+    assert!(error.to_string().contains("header is too large"), "{error}");
+    let error = after(tar_entry("pax", b'x', b"26", b"22 GNU.sparse.major=1\n")).unwrap_err();
+    assert!(error.to_string().contains("sparse"), "{error}");
+}
+
+#[test]
+fn a_zip_is_refused_if_its_directory_hides_or_repeats_a_member() {
+    let file = zip_of(&[("a1", b"1\n"), ("a2", b"1\n")], Stored);
+    let last_entry = memchr::memmem::rfind(&file, b"PK\x01\x02").unwrap();
+    let (mut same_name, mut same_offset) = (file.clone(), file.clone());
+    same_name[last_entry + 47] = b'1';
+    let first_member = memchr::memmem::find(&file, b"a1").unwrap() as u32 - 30;
+    same_offset[last_entry + 42..][..4].copy_from_slice(&first_member.to_le_bytes());
+    for (bad, cause) in [
+        (same_name, "the same name"),
+        (same_offset, "overlap"),
+        ([&file[..], &file].concat(), "another archive follows"),
+    ] {
+        let error = unpack("x.zip", &bad).unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn a_nested_zip_is_read_from_memory_or_from_disk() {
+    for size in [2, 5 << 20] {
+        let inner = zip_of(&[("a", &vec![b'\n'; size])], Stored);
+        let outer = zip_of(&[("in.zip", &inner)], Stored);
+        let content = unpack_with("x", &outer, DecompressLimits::default(), PIECE).unwrap();
+        assert!(content == format!("<in.zip/a>{};", "\n".repeat(size)), "{size}");
+    }
 }
 
 #[test]

@@ -78,7 +78,7 @@ pub(super) fn with_levels(chunk: &ColumnChunkMetaData, bytes: &GroupBytes) -> Op
 fn all_there(values: u32) -> Vec<u8> {
     let mut levels = Vec::with_capacity(6);
     if values > 0 {
-        varint(u64::from(values) << 1, &mut levels);
+        stevedore_types::varint::write(u64::from(values) << 1, &mut levels);
         levels.push(1);
     }
     levels
@@ -110,14 +110,6 @@ fn write_header(page: &PageHeader, levels: &[u8], out: &mut Vec<u8>) -> Option<(
 fn integer(value: i64, out: &mut Vec<u8>) -> Option<()> {
     out.push(0x15);
     let value = i32::try_from(value).ok().and_then(|value| u32::try_from(value).ok())?;
-    varint(u64::from(value) << 1, out);
+    stevedore_types::varint::write(u64::from(value) << 1, out);
     Some(())
-}
-
-fn varint(mut value: u64, out: &mut Vec<u8>) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }

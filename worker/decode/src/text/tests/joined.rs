@@ -8,7 +8,9 @@ fn together(spec: &DecodeSpec, files: &[impl AsRef<[u8]>]) -> Option<Vec<Vec<Str
     for file in files {
         let (decompress, text) = (DecompressLimits::default(), TextLimits::default());
         let input = TextInput::new(&spec.format, Compression::None, decompress, text).unwrap();
-        blocks.push(input.only_block(&Bytes::copy_from_slice(file.as_ref())).unwrap());
+        blocks.push(
+            input.only_block(crate::decompress::StoredFile::in_pieces(file.as_ref(), usize::MAX)).unwrap(),
+        );
     }
     let decoder = text_decoder(Arc::new(spec.clone())).unwrap();
     let joined = decode_joined(&*decoder, &spec.format, &blocks, usize::MAX)?;
