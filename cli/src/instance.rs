@@ -150,28 +150,11 @@ impl Instance {
     /// # Errors
     /// Fails if the data directory or a port cannot be used.
     pub async fn start(config: InstanceConfig, metrics: Metrics) -> Result<Self> {
-        Self::start_with(config, Vec::new(), StartOptions::default(), metrics).await
+        Self::launch(config, Vec::new(), StartOptions::default(), Arc::new(SystemClock), metrics).await
     }
 
-    /// [`Instance::start`] with a clock that a test controls.
-    pub async fn start_with_clock(
-        config: InstanceConfig,
-        clock: Arc<dyn Clock>,
-        metrics: Metrics,
-    ) -> Result<Self> {
-        Self::launch(config, Vec::new(), StartOptions::default(), clock, metrics).await
-    }
-
-    pub(crate) async fn start_with(
-        config: InstanceConfig,
-        warehouse_options: Vec<(String, String)>,
-        options: StartOptions,
-        metrics: Metrics,
-    ) -> Result<Self> {
-        Self::launch(config, warehouse_options, options, Arc::new(SystemClock), metrics).await
-    }
-
-    async fn launch(
+    /// Like [`Self::start`], for a server.
+    pub async fn launch(
         config: InstanceConfig,
         warehouse_options: Vec<(String, String)>,
         mut options: StartOptions,

@@ -265,11 +265,11 @@ impl Coordinator {
         if let Some(reset) = &reset {
             reset.check_key(&replica, &keys, &audit).await?;
         }
-        let engine = Arc::new(Engine::with_node_stats(context.clone(), live, audit.clone(), vitals.clone()));
+        let engine = Arc::new(Engine::new(context.clone(), live, audit.clone(), vitals.clone()));
         let cron = CronDriver::new(engine.clone(), stores.clone(), config.scheduling.task_history_days);
         let outages =
             Outages::new(vitals.warehouse.clone(), options.warehouse_wait.unwrap_or(outages::DEFAULT_WAIT));
-        let driver = Driver::with_outages(context.clone(), workers.clone(), outages);
+        let driver = Driver::new(context.clone(), workers.clone(), outages);
 
         let hiding = shutdown.clone().run_until_cancelled_owned(member_files.clone().keep_in_sync());
         tasks.spawn(hiding.map(|_| Ok(())));
@@ -335,12 +335,8 @@ impl Coordinator {
             config.data_dir.clone(),
         );
         if let Some(schedule) = config.backups {
-            let made = backup::schedule::keep_and_report(
-                backups.clone(),
-                schedule,
-                vitals.backups.clone(),
-                shutdown.clone(),
-            );
+            let made =
+                backup::schedule::keep(backups.clone(), schedule, vitals.backups.clone(), shutdown.clone());
             tasks.spawn(async move {
                 made.await;
                 Ok(())

@@ -41,7 +41,9 @@ impl TestInstance {
         change(&mut config);
         let clock = TestClock::default();
         let instance =
-            Instance::start_with_clock(config, Arc::new(clock.clone()), no_metrics()).await.unwrap();
+            Instance::launch(config, Vec::new(), Default::default(), Arc::new(clock.clone()), no_metrics())
+                .await
+                .unwrap();
         let http_address = instance.http_address;
         Self { url: instance.url(), http_address, instance: Some(instance), clock, data, files, _root: root }
     }

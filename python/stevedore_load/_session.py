@@ -17,7 +17,7 @@ LOAD_SETTINGS = {
 def inherited_options(session: dict[str, str], into: str, database: str | None) -> dict[str, str]:
     """The options of `stevedore load` that make it follow the session."""
     if "active_roles" not in session:
-        raise StevedoreError("invalid_input", "use_session needs an open session on a server of version 0.5.0 or later")
+        raise StevedoreError("invalid_input", "use_session needs an open session")
     inherited = {"roles": json.loads(session["active_roles"]), "settings": _changed_settings(session)}
     options = {"--inherited-session": json.dumps(inherited)}
     current = _current_database(session)

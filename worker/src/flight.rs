@@ -142,9 +142,6 @@ impl FlightService for WorkerFlight {
         let spec = spec(&request.into_inner().ticket)?;
         let span = tracing::info_span!("query");
         span.set_parent_from(&spec.traceparent);
-        if spec.portion.is_some() {
-            return Err(status_of(Error::not_supported("reading for a worker of an earlier version")));
-        }
         let progress = Arc::default();
         let (schema, stream) = match &spec.check {
             // Without files, the request is about the constraints of its table.

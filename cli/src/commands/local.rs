@@ -129,7 +129,14 @@ pub(super) async fn run(args: LocalArgs) -> Result<()> {
     };
     let (scheme, has_tls) = (scheme(config.tls.as_ref()), config.tls.is_some());
     let (http_sql, data_dir) = (config.http_sql, config.data_dir.clone());
-    let mut instance = Instance::start_with(config, warehouse_options, options, metrics()?).await?;
+    let mut instance = Instance::launch(
+        config,
+        warehouse_options,
+        options,
+        std::sync::Arc::new(stevedore_types::clock::SystemClock),
+        metrics()?,
+    )
+    .await?;
     let address = &format!("{scheme}://{}", instance.client_address);
     // The Python module publishes the address of a server that it has started.
     let _published = match crate::events::is_enabled() {

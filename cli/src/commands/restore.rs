@@ -6,8 +6,7 @@ use std::time::Duration;
 use chrono::DateTime;
 use clap::Args;
 use stevedore_admin::restore::{
-    BackupSource, FullReport, Options, Outcome, Progress, Report, RestoredTable, restore_and_report,
-    store_keys,
+    BackupSource, FullReport, Options, Outcome, Progress, Report, RestoredTable, restore, store_keys,
 };
 use stevedore_types::Result;
 
@@ -48,7 +47,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<()> {
     options.accepts_gaps = args.accept_gaps;
     options.discards_unconfirmed = args.discard_unconfirmed;
     let progress = Progress::default();
-    let mut restoring = std::pin::pin!(restore_and_report(&config, &source, options, &progress));
+    let mut restoring = std::pin::pin!(restore(&config, &source, options, &progress));
     let FullReport { report, pipes, warnings } = loop {
         eprintln!("Restoring: {progress}");
         if let Ok(result) = tokio::time::timeout(PROGRESS_INTERVAL, &mut restoring).await {

@@ -219,8 +219,15 @@ impl ServerArgs {
             if config.warehouse.is_some() { warehouse_options.over(Default::default())? } else { Vec::new() };
         let mut start = StartOptions::default();
         start.protects_used_warehouse = !self.take_over_warehouse;
-        let instance =
-            Instance::start_with(config, options, start, no_metrics()).await.map_err(suggest_connecting)?;
+        let instance = Instance::launch(
+            config,
+            options,
+            start,
+            std::sync::Arc::new(stevedore_types::clock::SystemClock),
+            no_metrics(),
+        )
+        .await
+        .map_err(suggest_connecting)?;
         let signed_in = async { self.account.sign_in(Client::connect(&instance.url()).await?).await };
         let result = match signed_in.await {
             Ok(mut client) => {

@@ -171,12 +171,8 @@ impl MetadataCache {
         self.lists.get_or_read(key(io, location), move || read().boxed()).boxed()
     }
 
-    /// Returns a manifest. It is the same for every snapshot, because the values that its entries inherit never change.
-    pub fn manifest<'a>(&'a self, io: &'a FileIO, file: &'a ManifestFile) -> Reading<'a, Manifest> {
-        self.manifests.get_or_read(key(io, &file.manifest_path), || manifest::load(io, file).boxed()).boxed()
-    }
-
-    /// Like [`Self::manifest`], with the schema and partition spec in the table's metadata instead of the manifest's header.
+    /// Returns a manifest. It is the same for every snapshot, because the values that its entries inherit never change. Its
+    /// schema and partition spec are those in the table's metadata.
     pub fn manifest_of<'a>(
         &'a self,
         io: &'a FileIO,

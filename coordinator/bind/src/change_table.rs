@@ -9,9 +9,8 @@ use stevedore_state::keyed::{self, KeyedTable};
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, external_catalogs};
 use stevedore_tables::committer::options::is_load_option;
-use stevedore_types::options::table::{EDITION, STRICT};
 use stevedore_types::privilege::Privilege;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 
 use crate::names::qualified;
 use crate::session::handle::StatementHandle;
@@ -96,47 +95,8 @@ pub fn can_redirect(statement: &Statement) -> bool {
     }
 }
 
-/// The table that a statement runs on.
-pub enum Redirection {
-    /// The one that it names.
-    AsWritten,
-    ChangeTable(Box<ChangeTable>),
-    /// The keyed table, because the change table is out of reach for this reason.
-    Unreachable(Error),
-}
-
-/// Whether version 0.4.0 ran the statement on a keyed table itself, so that it must succeed without the change table.
-fn can_run_on_keyed_table(statement: &Statement) -> bool {
-    match statement {
-        Statement::Verify { .. } => true,
-        Statement::AlterTableSetOptions { options, .. } => {
-            options.iter().all(|(name, _)| name != STRICT && name != EDITION)
-        }
-        _ => false,
-    }
-}
-
-/// Tolerates a change table that is out of reach, if the statement can run without it.
-pub fn reach(statement: &Statement, found: Result<Option<ChangeTable>>) -> Result<Redirection> {
-    let is_tolerated = |error: &Error| {
-        matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::Conflict)
-            && can_run_on_keyed_table(statement)
-    };
-    match found {
-        Ok(Some(changes)) => Ok(Redirection::ChangeTable(Box::new(changes))),
-        Ok(None) => Ok(Redirection::AsWritten),
-        Err(error) if is_tolerated(&error) => Ok(Redirection::Unreachable(error)),
-        Err(error) => Err(error),
-    }
-}
-
 /// Replaces the name of a keyed table with that of its change table.
-pub fn redirect(rights: &Rights, handle: &StatementHandle, statement: &mut Statement) -> Result<Redirection> {
-    let replaced = replace_name(rights, handle, statement);
-    reach(statement, replaced)
-}
-
-fn replace_name(
+pub fn redirect(
     rights: &Rights,
     handle: &StatementHandle,
     statement: &mut Statement,

@@ -271,8 +271,7 @@ impl Peers {
         futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// The ids of the sealing keys that each other coordinator needs, from those that respond in time. Older versions do not
-    /// report them.
+    /// The ids of the sealing keys that each other coordinator needs, from those that respond in time.
     pub async fn needed_sealing_keys(&self) -> Vec<Vec<String>> {
         let responses = self.hello().await.into_values();
         responses.map(|response| response.needed_sealing_keys).filter(|keys| !keys.is_empty()).collect()
@@ -335,7 +334,7 @@ impl Peers {
     /// Waits for a table's lock, which is held until the result is dropped.
     ///
     /// # Errors
-    /// Unavailable; unsupported if the leader runs an older version.
+    /// Unavailable.
     pub async fn take_turn(
         &self,
         leader: NodeId,
@@ -356,7 +355,7 @@ impl Peers {
     /// The newest records of another coordinator's audit log, for one user or for all.
     ///
     /// # Errors
-    /// Unavailable if it does not respond in time; unsupported if it runs an older version.
+    /// Unavailable if it does not respond in time.
     pub async fn audit_records(
         &self,
         of: NodeId,

@@ -325,12 +325,7 @@ impl Workers {
         self.inner.lock().failures.retain(|slice, _| slice.job != job);
     }
 
-    /// Whether some live session holds the attempt.
-    pub fn holds(&self, attempt: AttemptKey) -> bool {
-        self.inner.lock().workers.values().any(|worker| worker.running.contains_key(&attempt))
-    }
-
-    /// Like [`Workers::holds`], for the worker that leased the attempt.
+    /// Whether the live session of this worker holds the attempt.
     pub fn is_held_by(&self, attempt: AttemptKey, id: &WorkerId) -> bool {
         self.inner.lock().workers.get(id).is_some_and(|worker| worker.running.contains_key(&attempt))
     }
@@ -464,6 +459,10 @@ mod tests {
         }
     }
 
+    fn is_held(workers: &Workers, attempt: AttemptKey) -> bool {
+        workers.inner.lock().workers.values().any(|worker| worker.running.contains_key(&attempt))
+    }
+
     fn attempt(n: u32) -> AttemptKey {
         let job = JobId(uuid::Uuid::nil());
         AttemptKey { slice: SliceKey { job, slice: SliceIndex(n) }, attempt: Attempt(1) }
@@ -487,10 +486,10 @@ mod tests {
         workers.register(info("a", "x"), outbox.clone(), 0);
         workers.assigned(&WorkerId("a".into()), attempt(0), 0);
         workers.register(info("a", "x"), outbox.clone(), 1);
-        assert!(workers.holds(attempt(0)));
+        assert!(is_held(&workers, attempt(0)));
         let (_, lost) = workers.register(info("a", "y"), outbox, 2);
         assert_eq!(lost, [attempt(0)]);
-        assert!(!workers.holds(attempt(0)));
+        assert!(!is_held(&workers, attempt(0)));
     }
 
     #[test]
@@ -509,7 +508,7 @@ mod tests {
         // A heartbeat that was overtaken by the attempt's report does not take the slot again.
         workers.ended(attempt(1));
         workers.reconcile(&id, session, &BTreeSet::from([attempt(1)]), 0, 10);
-        assert!(!workers.holds(attempt(1)));
+        assert!(!is_held(&workers, attempt(1)));
     }
 
     #[test]
@@ -560,13 +559,13 @@ mod tests {
         let (session, _) = workers.register(info("a", "x"), outbox, 0);
         workers.assigned(&id, attempt(0), 0);
         workers.left(&id, session);
-        assert!(workers.holds(attempt(0)));
+        assert!(is_held(&workers, attempt(0)));
         workers.found(&id, session, WorkerHealth { is_stopping: true, ..WorkerHealth::default() });
         assert!(workers.views(|_| false).is_empty());
         assert_eq!(workers.fleet(&WorkerGroup::default()), WorkerCapacity::default());
-        assert!(workers.holds(attempt(0)));
+        assert!(is_held(&workers, attempt(0)));
         workers.left(&id, session);
-        assert!(!workers.holds(attempt(0)));
+        assert!(!is_held(&workers, attempt(0)));
     }
 
     #[test]

@@ -69,20 +69,7 @@ pub(crate) struct RunningQuery {
 pub(crate) type Unrecorded = Arc<DashMap<TransactionId, Error>>;
 
 impl Engine {
-    /// Creates an engine from the context that job phases use.
-    pub fn new(context: Context, progress: LiveProgress, audit: AuditLog) -> Self {
-        let node_stats =
-            NodeStats::new(context.stores.warehouse().store().clone(), context.replica.timer().clone());
-        Self::with_node_stats(context, progress, audit, node_stats)
-    }
-
-    /// Like [`Self::new`], for a coordinator that monitors its disk, its warehouse and its backups.
-    pub fn with_node_stats(
-        context: Context,
-        progress: LiveProgress,
-        audit: AuditLog,
-        node_stats: NodeStats,
-    ) -> Self {
+    pub fn new(context: Context, progress: LiveProgress, audit: AuditLog, node_stats: NodeStats) -> Self {
         let Context { replica, stores, directory: workers, committer, scheduling, queues } = context.clone();
         let access = Arc::new(Authorizer { replica: replica.clone(), stores: stores.clone() });
         let proposer = Arc::new(Proposer { replica: replica.clone() });

@@ -19,7 +19,6 @@ mod handle;
 pub mod identity;
 mod liveness;
 pub mod log_store;
-pub mod memory_network;
 pub mod node;
 mod proposals;
 mod reads;

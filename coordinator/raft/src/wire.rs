@@ -86,15 +86,7 @@ fn take<'a>(bytes: &mut &'a [u8], length: u64) -> Result<&'a [u8]> {
 }
 
 fn varint(bytes: &mut &[u8]) -> Result<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = take(bytes, 1)?[0];
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Ok(value);
-        }
-    }
-    Err(unreadable("a varint is longer than 10 bytes"))
+    stevedore_types::varint::read(bytes).ok_or_else(|| unreadable("a varint is truncated or too long"))
 }
 
 #[cfg(test)]

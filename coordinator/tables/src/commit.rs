@@ -229,7 +229,7 @@ mod tests {
             partition_by: Vec::new(),
             properties: [].into(),
         };
-        let created = committer.create_table(&table).await.unwrap();
+        let created = committer.create_table(&table, &[]).await.unwrap();
         let base = TableVersion { location: created.metadata_location, metadata: created.metadata.into() };
         let (error, conflict) = (|| Error::unavailable("no leader"), || Conflict::StaleBase(None));
         for (planned, outcome, is_kept) in [

@@ -111,16 +111,7 @@ pub enum LocationPlan {
     },
 }
 
-/// Opens the configured warehouse.
-///
-/// # Errors
-/// Invalid input; storage.
-pub fn warehouse(config: &CoordinatorConfig) -> Result<Warehouse> {
-    let (root, options) = warehouse_options(config)?;
-    Warehouse::open(&root, options.params, options.secrets).map_err(|e| e.context("opening the warehouse"))
-}
-
-/// Like [`warehouse`], but also detects the region of an S3 bucket.
+/// Opens the configured warehouse, and detects the region of an S3 bucket.
 ///
 /// # Errors
 /// Invalid input; storage.

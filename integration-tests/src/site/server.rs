@@ -10,7 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use stevedore::client::Client;
 use stevedore::instance::{DEFAULT_MEMORY, no_metrics};
-use stevedore_admin::restore::{BackupSource, Options, Progress, restore_with};
+use stevedore_admin::restore::{self, BackupSource, Options, Progress};
 use stevedore_cluster::config::{CoordinatorConfig, Peer, Scheduling};
 use stevedore_coordinator::Coordinator;
 use stevedore_coordinator::node::StartOptions;
@@ -149,5 +149,8 @@ impl Server {
 pub(super) async fn restore(data: &Path, s3: &S3Server) -> Vec<String> {
     let mut options = Options::default();
     options.accepts_gaps = true;
-    restore_with(&config(data, s3), &BackupSource::Newest, options, &Progress::default()).await.unwrap().1
+    restore::restore(&config(data, s3), &BackupSource::Newest, options, &Progress::default())
+        .await
+        .unwrap()
+        .warnings
 }

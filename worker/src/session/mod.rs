@@ -302,7 +302,7 @@ impl Session {
             return;
         };
         if self.shutdown.is_cancelled() {
-            // The leader does not know of the shutdown yet, or is an older version.
+            // The leader does not know of the shutdown yet.
             task.cancel.cancel();
         }
         let (executor, link, running, shutdown) =

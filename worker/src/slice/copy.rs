@@ -185,7 +185,7 @@ impl Transforms {
             evolves: self.source.evolves,
             folders: &self.folders,
         };
-        let transform = Transform::compile_with(&self.engine, request, &self.rules).await?;
+        let transform = Transform::compile(&self.engine, request, &self.rules).await?;
         let mut transform = transform
             .with_directory_keys(&request)
             .with_timezone_warning()

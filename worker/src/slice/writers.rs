@@ -89,7 +89,7 @@ impl SliceRunner {
             recompress: spec.recompress,
             spill_folder: self.folder.path().to_owned(),
         };
-        TableWriter::with_options(write, options, attempt_of(spec)?, self.encoders.clone())
+        TableWriter::new(write, options, attempt_of(spec)?, self.encoders.clone())
     }
 }
 

@@ -40,12 +40,7 @@ impl Transform {
     /// # Errors
     /// Invalid input for unknown columns, a wrong number of expressions, or types that can never be cast. Not supported for
     /// anything other than a plain SELECT … WHERE.
-    pub async fn compile(engine: &QueryEngine, request: TransformRequest<'_>) -> Result<Self> {
-        Self::compile_with(engine, request, &LoadRules::default()).await
-    }
-
-    /// Like [`Transform::compile`], with the rules of a load.
-    pub(crate) async fn compile_with(
+    pub(crate) async fn compile(
         engine: &QueryEngine,
         request: TransformRequest<'_>,
         rules: &LoadRules,

@@ -48,7 +48,7 @@ use stevedore_decode::binding::Contract;
 use stevedore_decode::parquet::{
     ColumnDefaults, EncodedRowGroup, MIN_ROWS, ParquetLayout, PassthroughTarget, RowFilter, ValuesOf,
 };
-use stevedore_decode::spec::{CastOptions, DecodeSpec, DecodedBatch, RowError, SharedColumn};
+use stevedore_decode::spec::{CastOptions, DecodeSpec, DecodedBatch, SharedColumn};
 use stevedore_files::read::FileDefaults;
 use stevedore_query::scans::file_columns::{FileColumn, wanted_files};
 use stevedore_query::scans::hive_partitions::{HivePartitionColumn, HivePartitionValues, is_same_name};
@@ -173,17 +173,6 @@ enum OutputSource {
     Default,
 }
 
-/// Rows ready for the writer.
-#[derive(Debug, Clone)]
-pub struct LoadedBatch {
-    /// The valid rows, with every table column in order.
-    pub batch: RecordBatch,
-    /// The rows rejected by the decoder and the transform, ordered by row.
-    pub errors: Vec<RowError>,
-    /// Copied from [`DecodedBatch::input_bytes`].
-    pub input_bytes: u64,
-}
-
 impl Transform {
     /// The spec to pass to the decoder.
     pub fn spec(&self) -> &DecodeSpec {
@@ -221,11 +210,6 @@ impl Transform {
     pub(crate) fn with_shared_column(mut self, shared: SharedColumn) -> Self {
         self.spec.shared = shared;
         self
-    }
-
-    /// The output schema: every table column, with field ids.
-    pub fn schema(&self) -> &SchemaRef {
-        &self.schema
     }
 
     /// For each file, whether any row could pass the WHERE, judging only by Hive partition columns. `None` if the WHERE does
@@ -316,20 +300,6 @@ impl Transform {
     /// Whether a record can yield several rows, which requires [`ExpandingRows`].
     pub(crate) fn expands(&self) -> bool {
         !self.levels.is_empty()
-    }
-
-    /// Converts decoded rows to table rows. CPU-bound.
-    ///
-    /// # Errors
-    /// Fails only if the batch does not match [`Transform::spec`], memory runs out, or the SELECT has a FLATTEN or `unnest`.
-    /// Bad rows are part of the result.
-    pub fn apply(&self, decoded: DecodedBatch, file: &StageFile) -> Result<LoadedBatch> {
-        let TableRows { batch, errors, input_bytes, .. } = self.table_rows(decoded, file)?;
-        let errors = errors
-            .iter()
-            .map(|error| RowError { line: error.line, row: error.row, message: error.message() })
-            .collect();
-        Ok(LoadedBatch { batch, errors, input_bytes })
     }
 
     /// Like [`Transform::apply`], but also returns the number of each row and the details of rejected rows.

@@ -13,7 +13,7 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 
-use super::{HivePartitions, LoadedBatch, Transform, TransformRequest};
+use super::{HivePartitions, Transform, TransformRequest};
 use crate::test_support::{Fixture, column, text_rows};
 
 fn table(columns: Vec<Column>) -> TableSchema {
@@ -56,7 +56,7 @@ async fn compile_with(
         evolves: false,
         folders,
     };
-    Transform::compile(&fixture.engine, request).await
+    Transform::compile(&fixture.engine, request, &Default::default()).await
 }
 
 /// Simulates a decoder's output for string columns, cast according to the spec.
@@ -96,9 +96,9 @@ fn apply_of(transform: &Transform, batch: DecodedBatch, path: &str) -> (Vec<Stri
         last_modified_ms: 1_600_000_000_000,
         folders: stevedore_types::location::hive_partitions::folder_values(path),
     };
-    let LoadedBatch { batch, errors, .. } = transform.apply(batch, &file).unwrap();
-    assert_eq!(&batch.schema(), transform.schema());
-    (text_rows(&[batch]), errors.into_iter().map(|error| (error.line, error.message)).collect())
+    let super::TableRows { batch, errors, .. } = transform.table_rows(batch, &file).unwrap();
+    assert_eq!(&batch.schema(), &transform.schema);
+    (text_rows(&[batch]), errors.into_iter().map(|error| (error.line, error.message())).collect())
 }
 
 #[tokio::test]

@@ -197,7 +197,7 @@ codes! {
     UPGRADED_FORMAT = "upgraded_format", Warning, "Another engine upgraded a table to Iceberg version 3, which ends REVERT.";
     RESERVED_NAME = "reserved_name", Information, "A table has gained a column whose name Spark cannot read.";
     GENERATED_NAME = "generated_name", Information, "A new table has a column that is named after an expression.";
-    CHANGE_TABLE = "change_table", Information, "A statement on a keyed table applied to its change table, or could not reach it.";
+    CHANGE_TABLE = "change_table", Information, "A statement on a keyed table applied to its change table.";
     STALE_KEYED_TABLE = "stale_keyed_table", Warning, "A keyed table could not be refreshed.";
     UNAVAILABLE_VALUE = "unavailable_value", Warning, "A keyed table has no earlier value for a placeholder.";
     SIMILAR_TABLE = "similar_table", Warning, "Bulk ingestion created a table whose name differs from another only in case.";

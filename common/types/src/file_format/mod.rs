@@ -209,11 +209,6 @@ impl FileFormat {
         }
     }
 
-    /// Whether an option makes the meaning of a line depend on distant lines.
-    pub fn needs_whole_file(&self) -> bool {
-        self.has_footer() || self.needs_earlier_lines()
-    }
-
     pub fn has_footer(&self) -> bool {
         self.skip_footer > 0 || !self.footer_pattern.is_empty()
     }

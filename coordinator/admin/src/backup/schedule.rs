@@ -24,13 +24,8 @@ const TRY_AGAIN_AFTER_MS: i64 = 60_000;
 /// A backup's header fits in this many bytes at the start of the file.
 const HEAD_BYTES: u64 = 64 << 10;
 
-/// Creates backups whenever this node is the leader, until shutdown.
-pub async fn keep(backups: Backups, schedule: BackupSchedule, shutdown: CancellationToken) {
-    keep_and_report(backups, schedule, Arc::default(), shutdown).await;
-}
-
-/// Like [`keep`], but also updates `status`.
-pub async fn keep_and_report(
+/// Creates backups whenever this node is the leader, until shutdown, and updates `status`.
+pub async fn keep(
     backups: Backups,
     schedule: BackupSchedule,
     status: Arc<Mutex<BackupStatus>>,

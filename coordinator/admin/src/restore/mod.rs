@@ -101,35 +101,6 @@ pub struct Options {
     pub discards_unconfirmed: bool,
 }
 
-/// Restores a backup into the configured data directory.
-///
-/// # Errors
-/// As [`restore_with`].
-pub async fn restore(
-    config: &CoordinatorConfig,
-    source: &BackupSource,
-    accepts_gaps: bool,
-) -> Result<Report> {
-    let options = Options { accepts_gaps, ..Options::default() };
-    Ok(restore_with(config, source, options, &Progress::default()).await?.0)
-}
-
-/// Like [`restore`], with more options. Also returns a warning for each uncertainty that `options` accepted, and for each
-/// pipe that needs attention.
-///
-/// # Errors
-/// Already exists if the directory has a store; conflict if the old cluster is still running, or if rows could be lost or
-/// duplicated and `options` does not accept that; bad data; storage.
-pub async fn restore_with(
-    config: &CoordinatorConfig,
-    source: &BackupSource,
-    options: Options,
-    progress: &Progress,
-) -> Result<(Report, Vec<String>)> {
-    let FullReport { report, warnings, .. } = restore_and_report(config, source, options, progress).await?;
-    Ok((report, warnings))
-}
-
 #[derive(Debug)]
 pub struct FullReport {
     pub report: Report,
@@ -138,8 +109,12 @@ pub struct FullReport {
     pub warnings: Vec<String>,
 }
 
-/// Like [`restore_with`], and reports every pipe.
-pub async fn restore_and_report(
+/// Restores a backup into the configured data directory.
+///
+/// # Errors
+/// Already exists if the directory has a store; conflict if the old cluster is still running, or if rows could be lost or
+/// duplicated and `options` does not accept that; bad data; storage.
+pub async fn restore(
     config: &CoordinatorConfig,
     source: &BackupSource,
     options: Options,

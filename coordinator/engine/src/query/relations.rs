@@ -162,7 +162,6 @@ impl Engine {
             traceparent: stevedore_server::telemetry::current_traceparent().unwrap_or_default(),
             parameters: handle.parameter_bytes()?.into_iter().collect(),
             check: None,
-            portion: None,
             started_on_ms: 0,
             tell_progress: true,
             keyed: None,

@@ -89,7 +89,7 @@ impl Engine {
         let database = catalog::database(&*view, database)?.ok_or_else(|| no_database(database))?;
         new.location = table_location(&*view, self.stores.warehouse(), &database, &create.table.name)?;
         drop(view);
-        Ok((self.committer.create_clustered_table(&new, &create.cluster_key()?).await?, options))
+        Ok((self.committer.create_table(&new, &create.cluster_key()?).await?, options))
     }
 
     pub(crate) async fn create_table(

@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 use stevedore_access::Needs;
-use stevedore_bind::change_table::{self, ChangeTable, Redirection};
+use stevedore_bind::change_table::{self, ChangeTable};
 use stevedore_bind::names::{existing_table, full_name};
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
@@ -13,11 +13,11 @@ use stevedore_state::accounts::Rights;
 use stevedore_state::keyed::KeyedTable;
 use stevedore_state::{CommandResult, statements};
 use stevedore_tables::committer::options::is_load_option;
+use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::derived_id;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::quote::literal;
-use stevedore_types::{Error, Result};
 
 use crate::core::Engine;
 use crate::statement_results::key_of;
@@ -37,8 +37,6 @@ pub(crate) enum FollowUp {
         changes: ObjectRef,
         options: Options,
     },
-    /// The statement runs on the keyed table, and cannot reach the change table.
-    Unreachable(Box<Note>),
 }
 
 impl FollowUp {
@@ -48,12 +46,10 @@ impl FollowUp {
         handle: &StatementHandle,
         statement: &Statement,
     ) -> Result<Self> {
-        if change_table::can_redirect(statement) {
-            match redirection(engine, handle)? {
-                Redirection::ChangeTable(changes) => return Ok(Self::redirected(statement, *changes)),
-                Redirection::Unreachable(reason) => return Ok(Self::unreachable(statement, &reason)),
-                Redirection::AsWritten => {}
-            }
+        if change_table::can_redirect(statement)
+            && let Some(changes) = redirection(engine, handle)?
+        {
+            return Ok(Self::redirected(statement, changes));
         }
         let options = load_options(statement);
         if options.is_empty() || matches!(statement, Statement::CreateOrAlter { is_dry_run: true, .. }) {
@@ -61,12 +57,8 @@ impl FollowUp {
         }
         let changes = match statement.without_or_alter() {
             Statement::AlterTableSetOptions { table, .. } => {
-                let found = ChangeTable::find(&rights(engine, handle)?, handle, table, Privilege::Alter);
-                match change_table::reach(statement, found)? {
-                    Redirection::ChangeTable(changes) => Some(changes.name),
-                    Redirection::Unreachable(reason) => return Ok(Self::unreachable(statement, &reason)),
-                    Redirection::AsWritten => None,
-                }
+                ChangeTable::find(&rights(engine, handle)?, handle, table, Privilege::Alter)?
+                    .map(|changes| changes.name)
             }
             Statement::Keyed(keyed) if let KeyedAction::Create(create) = &keyed.action => {
                 let is_skipped = create.table.mode == CreateMode::IfNotExists
@@ -86,19 +78,9 @@ impl FollowUp {
         Self::Redirected { changes: name, refreshes: changes_rows.then(|| Box::new(keyed)) }
     }
 
-    fn unreachable(statement: &Statement, reason: &Error) -> Self {
-        let effect = match statement {
-            Statement::Verify { .. } => "the result does not show the files that the change table has loaded",
-            _ => "load options have no effect on the keyed table itself",
-        };
-        let text = format!("{effect}: {reason}");
-        Self::Unreachable(Box::new(Note::new(Code::CHANGE_TABLE, text)))
-    }
-
     pub(crate) async fn run(self, engine: &Engine, handle: &StatementHandle) -> Result<Vec<Note>> {
         match self {
             Self::Nothing => Ok(Vec::new()),
-            Self::Unreachable(note) => Ok(vec![*note]),
             Self::Redirected { changes, refreshes } => {
                 let text = format!("the statement applies to the keyed table's change table, '{changes}'");
                 let mut notes = vec![Note::new(Code::CHANGE_TABLE, text)];
@@ -154,7 +136,7 @@ fn rights(engine: &Engine, handle: &StatementHandle) -> Result<Rights> {
 }
 
 /// The statement that runs has the change table's name already, so this parses its text again.
-fn redirection(engine: &Engine, handle: &StatementHandle) -> Result<Redirection> {
+fn redirection(engine: &Engine, handle: &StatementHandle) -> Result<Option<ChangeTable>> {
     let mut written = match engine.parse(handle)?.0 {
         Statement::WithSettings { statement, .. } => *statement,
         statement => statement,

@@ -40,7 +40,6 @@ pub(crate) async fn query_source(
         traceparent: plan.traceparent.clone().unwrap_or_default(),
         parameters: plan.parameters.as_deref().map(decode_base64).transpose()?.into_iter().collect(),
         check: None,
-        portion: None,
         started_on_ms: plan.started_on_ms,
         tell_progress: false,
         keyed: None,

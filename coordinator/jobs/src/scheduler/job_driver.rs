@@ -21,7 +21,6 @@ use stevedore_cluster::background::ReadSet;
 use stevedore_cluster::leadership::while_leading;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::{Supervisor, propagate_panic};
-use stevedore_cluster::warehouse_health::WarehouseHealth;
 use stevedore_cluster::workers::Workers;
 use stevedore_cluster::{watched, worker_level};
 use stevedore_proto::MAX_MESSAGE_BYTES;
@@ -88,14 +87,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Creates a driver for this node's workers. Its jobs do not wait out warehouse outages.
-    pub fn new(context: Context, workers: Arc<Workers>) -> Arc<Self> {
-        let warehouse = context.stores.warehouse().store().clone();
-        let health = Arc::new(WarehouseHealth::new(warehouse, context.replica.timer().clone()));
-        Self::with_outages(context, workers, Outages::new(health, Duration::ZERO))
-    }
-
-    pub fn with_outages(context: Context, workers: Arc<Workers>, outages: Outages) -> Arc<Self> {
+    pub fn new(context: Context, workers: Arc<Workers>, outages: Outages) -> Arc<Self> {
         Arc::new(Self {
             context,
             workers,
@@ -598,7 +590,7 @@ impl Driver {
             }
             JobPhase::Running | JobPhase::Committing => {
                 let started = Instant::now();
-                phases::commit_with(&self.context, &job, &self.inspections).await?;
+                phases::commit(&self.context, &job, &self.inspections).await?;
                 metrics::histogram!("stevedore_load_phase_seconds", "phase" => "committing")
                     .record(started.elapsed());
                 Ok(())

@@ -82,15 +82,7 @@ pub(super) async fn claim(
 ///
 /// # Errors
 /// Conflict if the rows no longer fit the table; storage; rejected commands.
-pub async fn commit(context: &Context, job: &Job) -> Result<()> {
-    commit_with(context, job, &columns::Inspections::default()).await
-}
-
-pub(super) async fn commit_with(
-    context: &Context,
-    job: &Job,
-    inspections: &columns::Inspections,
-) -> Result<()> {
+pub(super) async fn commit(context: &Context, job: &Job, inspections: &columns::Inspections) -> Result<()> {
     if !deliveries::settle(context, job).await? {
         return Ok(());
     }

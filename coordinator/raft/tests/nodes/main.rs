@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod cluster;
+mod memory_network;
 mod simulation;
 mod single_node;
 mod slow_snapshot;

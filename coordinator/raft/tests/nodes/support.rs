@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use stevedore_raft::log_store::MemoryLogStore;
-use stevedore_raft::memory_network::MemoryNetwork;
 use stevedore_raft::{
     Applied, NodeConfig, RaftHandle, RaftNode, SnapshotFolder, Start, StateMachine, StateStore, Status,
     Stores,
@@ -12,6 +11,8 @@ use stevedore_raft::{
 use stevedore_state::view::{ReadView, WriteBatch};
 use stevedore_types::Result;
 use stevedore_types::ids::NodeId;
+
+use crate::memory_network::MemoryNetwork;
 
 /// Counts how often each command was applied; `fail` breaks an invariant, `panic` panics.
 #[derive(Default)]

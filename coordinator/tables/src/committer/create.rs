@@ -48,12 +48,7 @@ impl Committer {
     ///
     /// # Errors
     /// Invalid input if the columns or the partitioning are not valid; storage.
-    pub async fn create_table(&self, new: &NewTable) -> Result<Created> {
-        self.create_clustered_table(new, &[]).await
-    }
-
-    /// Like [`Self::create_table`], with the columns of CLUSTER BY.
-    pub async fn create_clustered_table(&self, new: &NewTable, cluster_key: &[String]) -> Result<Created> {
+    pub async fn create_table(&self, new: &NewTable, cluster_key: &[String]) -> Result<Created> {
         let metadata = with_cluster_key(new_metadata(new)?, cluster_key)?;
         let schema = TableSchema::from_metadata(&metadata)?;
         let location = MetadataLocation::try_new_with_metadata(&metadata)

@@ -64,7 +64,7 @@ impl Warehouse {
             partition_by,
             properties: HashMap::from([("comment".to_owned(), "hello".to_owned())]),
         };
-        self.committer.create_table(&new).await.unwrap()
+        self.committer.create_table(&new, &[]).await.unwrap()
     }
 
     async fn planned(&self, location: &str) -> Vec<(String, u64)> {

@@ -218,11 +218,7 @@ impl TableWriter {
     ///
     /// # Errors
     /// Unsupported for a table that cannot be written.
-    pub fn new(target: WriteTarget, attempt: AttemptKey, encoders: Encoders) -> Result<Self> {
-        Self::with_options(target, FileOptions::default(), attempt, encoders)
-    }
-
-    pub fn with_options(
+    pub fn new(
         target: WriteTarget,
         options: FileOptions,
         attempt: AttemptKey,

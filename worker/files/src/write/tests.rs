@@ -118,7 +118,8 @@ impl Table {
 
     fn writer_with(target: WriteTarget, encoders: Encoders) -> TableWriter {
         let slice = SliceKey { job: JobId::generate(), slice: SliceIndex(0) };
-        TableWriter::new(target, AttemptKey { slice, attempt: Attempt(1) }, encoders).unwrap()
+        TableWriter::new(target, Default::default(), AttemptKey { slice, attempt: Attempt(1) }, encoders)
+            .unwrap()
     }
 
     async fn write(&self, batches: &[RecordBatch], target_file_bytes: u64) -> Vec<WrittenFile> {

@@ -29,8 +29,7 @@ const SEGMENT_BYTES: usize = 20;
 /// The approximate memory for a loaded file, apart from its name.
 const LOADED_FILE_BYTES: usize = 150;
 
-/// Makes a query of changes that has new rows return the stored source after its leading columns. The coordinator does not select
-/// it, so that its query also runs on workers of earlier versions.
+/// Makes a query of changes that has new rows return the stored source after its leading columns.
 pub(super) fn select_stored_source(statement: &mut Statement) {
     let Statement::Query(query) = statement else { return };
     let SetExpr::Select(select) = query.body.as_mut() else { return };

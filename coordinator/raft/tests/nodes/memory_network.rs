@@ -9,12 +9,9 @@ use std::sync::mpsc::{Sender, channel};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use stevedore_raft::{RaftHandle, SnapshotPieces, Transport};
 use stevedore_types::Result;
 use stevedore_types::ids::NodeId;
-
-use crate::handle::RaftHandle;
-use crate::snapshot_files::SnapshotPieces;
-use crate::transport::Transport;
 
 enum Parcel {
     Messages(Vec<Bytes>),
