@@ -200,3 +200,9 @@ def test_bad_archives_are_errors_that_name_the_cause(loads: Loads) -> None:
         assert problem in loads.copy_error(CSV)
     assert "it is a zip archive, but PARQUET cannot be read" in loads.copy_error("TYPE = PARQUET")
     assert loads.rows() == []
+
+
+def test_an_archive_of_several_tables_must_be_extracted(loads: Loads) -> None:
+    loads.write({"a.zip": zip_of({"orders.csv": "id\n1\n", "items.csv": "name\nbolt\n"})})
+    result = loads.server.load(loads.folder / "a.zip", "--tables", "{table}.csv", "--into", "shop")
+    assert result.returncode != 0 and "extract it, and give the directory" in result.stderr

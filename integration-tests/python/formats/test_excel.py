@@ -347,6 +347,7 @@ def unreadable_files():
         ("memory_budget", legacy_workbook(Orders=[[1] * 256, *[[]] * 60_000, [1]])),
         ("(.xlsb)", zip_of({"[Content_Types].xml": "<Types/>", "xl/workbook.bin": "\x83\x01"})),
         ("(.ods)", zip_of({"mimetype": "application/vnd.oasis.opendocument.spreadsheet"}, zipfile.ZIP_STORED)),
+        ("Excel 4 or older", b"\x09\x04\x06\x00\x00\x00\x10\x00\x00\x00"),
         ("not an Excel workbook", zip_of({"a.xlsx": good})),
         ("TYPE = CSV", b"id,item\n1,bolt\n"),
         ("gzip", gzip.compress(good)),

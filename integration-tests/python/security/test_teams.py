@@ -257,6 +257,23 @@ def test_an_owner_applies_a_grant_to_a_role_that_it_cannot_list(server, a, b, tm
     assert b.sql(f"SELECT v FROM {a}.own") == []
 
 
+def test_appending_a_changed_file_is_not_recommended_for_lack_of_delete(server, a, b, bucket):
+    def questions():
+        environment = {"STEVEDORE_USER": b.name, "STEVEDORE_PASSWORD": PASSWORD}
+        command = [binary(), "fix", "--json", "--addr", server.address]
+        shown = subprocess.run(command, env=environment, capture_output=True, check=False, timeout=120)
+        return [question for fix in json.loads(shown.stdout)["fixes"] for question in fix["questions"]]
+
+    a.sql(f"GRANT SELECT, INSERT ON {a}.t TO ROLE {b}")
+    b.sql(f"{create_stage(b, b)}; CREATE PIPE {b} AS COPY INTO {a}.t FROM @{b}; ALTER PIPE {b} REFRESH")
+    wait_until(lambda: b.data(f"SELECT v FROM {a}.t"))
+    bucket.put("1.csv", b"1\n2\n")
+    b.sql(f"ALTER PIPE {b} REFRESH")
+    wait_until(questions)
+    [question] = questions()
+    assert "DELETE privilege" in question["question"] and not question["has_recommendation"]
+
+
 def test_a_catalog_signs_only_while_its_creator_has_the_connection(admin, operator, b, bucket, service):
     options = f"ADDRESS = '{service.url}' CONNECTION_NAME = '{b}' \"rest.auth.type\" = 'sigv4'"
     create = f"CREATE CATALOG signed TYPE = ICEBERG CONNECTION = ({options})"

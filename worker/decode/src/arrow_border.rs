@@ -1,6 +1,6 @@
 //! Converts schemas and arrays to and from the older version of Arrow that iceberg and orc-rust use.
 //!
-//! They cross as Arrow IPC, which costs one copy and needs no unsafe code.
+//! Schemas cross as Arrow IPC. Arrays share their buffers, and are validated on the other side, so no unsafe code is needed.
 
 use std::sync::Arc;
 
@@ -8,26 +8,52 @@ use arrow::array::{ArrayRef, RecordBatch};
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
+use bytes::Bytes;
 use older_arrow as older;
 use stevedore_types::{Error, Result};
 
-/// Writes the batch with one version of the library, and reads it with the other.
+/// Rebuilds a batch of the library `$from` with the library `$to`, which has converted its `$schema`.
 macro_rules! crossed {
-    ($batch:expr, $writer:ty, $reader:ty) => {{
-        let bytes = Vec::with_capacity($batch.get_array_memory_size());
-        let mut writer = <$writer>::try_new(bytes, $batch.schema_ref()).map_err(failed)?;
-        writer.write($batch).map_err(failed)?;
-        let mut reader = <$reader>::try_new(writer.get_ref().as_slice(), None).map_err(failed)?;
-        reader.next().ok_or_else(|| failed("no batch"))?.map_err(failed)
+    ($batch:expr, $schema:expr, $from:ident => $to:ident) => {{
+        use $to::array::{ArrayData, RecordBatchOptions, make_array};
+        use $to::buffer::{BooleanBuffer, Buffer, NullBuffer};
+
+        fn shared(buffer: &$from::buffer::Buffer) -> Buffer {
+            Bytes::from_owner($from::buffer::ScalarBuffer::<u8>::from(buffer.clone())).into()
+        }
+
+        /// `empty` has the types of the array and of its children.
+        fn rebuilt(data: &$from::array::ArrayData, empty: &ArrayData) -> Result<ArrayData> {
+            let children = data.child_data().iter().zip(empty.child_data());
+            let nulls = data
+                .nulls()
+                .map(|nulls| BooleanBuffer::new(shared(nulls.buffer()), nulls.offset(), nulls.len()));
+            ArrayData::builder(empty.data_type().clone())
+                .len(data.len())
+                .offset(data.offset())
+                .nulls(nulls.map(NullBuffer::new))
+                .buffers(data.buffers().iter().map(shared).collect())
+                .child_data(children.map(|(child, empty)| rebuilt(child, empty)).collect::<Result<_>>()?)
+                .build()
+                .map_err(failed)
+        }
+
+        let schema = $schema;
+        let columns = $batch.columns().iter().zip(schema.fields()).map(|(column, field)| {
+            rebuilt(&column.to_data(), &ArrayData::new_empty(field.data_type())).map(make_array)
+        });
+        let columns = columns.collect::<Result<_>>()?;
+        let options = RecordBatchOptions::new().with_row_count(Some($batch.num_rows()));
+        $to::array::RecordBatch::try_new_with_options(schema, columns, &options).map_err(failed)
     }};
 }
 
 pub(crate) fn batch_from_older(batch: &older::array::RecordBatch) -> Result<RecordBatch> {
-    crossed!(batch, older::ipc::writer::StreamWriter<_>, StreamReader<_>)
+    crossed!(batch, schema_from_older(batch.schema_ref())?, older => arrow)
 }
 
 pub fn batch_to_older(batch: &RecordBatch) -> Result<older::array::RecordBatch> {
-    crossed!(batch, StreamWriter<_>, older::ipc::reader::StreamReader<_>)
+    crossed!(batch, schema_to_older(batch.schema_ref())?, arrow => older)
 }
 
 pub fn schema_from_older(schema: &older::datatypes::Schema) -> Result<SchemaRef> {
@@ -53,4 +79,30 @@ pub fn through_older(
 
 fn failed(error: impl std::fmt::Display) -> Error {
     Error::internal(format!("converting between versions of Arrow: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use arrow::array::{BooleanArray, DictionaryArray, ListArray, StringViewArray, StructArray};
+    use arrow::datatypes::Int32Type;
+
+    use super::*;
+
+    #[test]
+    fn slices_of_nested_arrays_with_nulls_cross_unchanged() {
+        let texts = [Some("a"), None, Some("longer than an inline view"), Some("")];
+        let lists = [Some(vec![Some(1)]), Some(vec![None, Some(2)]), None, Some(vec![])];
+        let inner = RecordBatch::try_from_iter([
+            ("view", Arc::new(StringViewArray::from_iter(texts)) as ArrayRef),
+            ("dictionary", Arc::new(DictionaryArray::<Int32Type>::from_iter(texts))),
+            ("list", Arc::new(ListArray::from_iter_primitive::<Int32Type, _, _>(lists))),
+            ("flag", Arc::new(BooleanArray::from(vec![Some(true), Some(false), None, Some(true)]))),
+        ]);
+        let nested: ArrayRef = Arc::new(StructArray::from(inner.unwrap()));
+        for (offset, rows) in [(0, 4), (1, 3), (2, 1), (4, 0)] {
+            let slice = nested.slice(offset, rows);
+            assert_eq!(&through_older(&slice, Ok).unwrap(), &slice);
+        }
+    }
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use stevedore_detect::plan::{Choice, Files, LoadRequest, Plan};
 use stevedore_types::diagnostic::Note;
+use stevedore_types::file_format::file_names::is_archive_name;
 use stevedore_types::load_rules::OnWarning;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -52,6 +53,10 @@ impl<'a> Export<'a> {
     /// The argument is a directory, with or without a trailing slash. [`Self::close`] must follow.
     pub(crate) fn open(client: &'a Client, argument: &str, connection: Option<&str>) -> Result<Self> {
         let path = Path::new(argument);
+        if path.is_file() && is_archive_name(&argument.to_ascii_lowercase()) {
+            return Err(Error::not_supported("finding tables inside an archive")
+                .hint("extract it, and give the directory"));
+        }
         if matches!(argument, "" | "-" | "@") || path.is_file() || argument.contains(GLOB) && !path.is_dir() {
             return Err(Error::invalid(format!("'{argument}' is not a directory"))
                 .hint(client_text!("give the directory, and select its files with `--tables`, as in: export/ `--tables '{{table}}.csv'`")));

@@ -234,6 +234,12 @@ impl Profile {
         self.misfits.is_empty() && self.first_values.is_empty() && self.stop.is_none()
     }
 
+    /// Whether the sheets that the load reads fit, and the file is held only because it has others.
+    pub fn lacks_only_sheets(&self) -> bool {
+        let has_unread_parts = self.stop.as_ref().is_some_and(|stop| stop.code == Code::UNREAD_PARTS);
+        has_unread_parts && self.misfits.is_empty() && self.names == UnmatchedNames::default()
+    }
+
     pub fn misfits_of(&mut self, column: &str) -> &mut Misfits {
         let index = self.misfits.iter().position(|known| known.column == column).unwrap_or_else(|| {
             self.misfits.push(Misfits { column: column.to_owned(), ..Misfits::default() });

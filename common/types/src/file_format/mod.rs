@@ -7,6 +7,7 @@ mod cell_range;
 mod changes;
 mod check;
 mod display;
+pub mod file_names;
 mod keywords;
 mod options;
 mod snowflake;

@@ -101,7 +101,8 @@ fn describe_option(option: &str) -> &'static str {
         "FOOTER_PATTERN" => "a new footer",
         "FIELD_DELIMITER" => "another delimiter",
         "RECORD_PATH" | "ROW_TAG" => "its records in another wrapper",
-        "SHEET" | "SHEET_PATTERN" => "its table on another sheet",
+        "SHEET" => "its table on another sheet",
+        "SHEET_PATTERN" => "rows on other sheets",
         "ENCODING" => "another encoding",
         _ if NUMBER_OPTIONS.contains(&option) || DATE_OPTIONS.contains(&option) => "another notation",
         _ => "another layout",
@@ -111,7 +112,11 @@ fn describe_option(option: &str) -> &'static str {
 /// The detected layout, and then the one that the file's error names. `used` is the format of the load.
 pub fn possible_layouts(profile: &Profile, used: &FileFormat) -> Vec<Layout> {
     let suggested = profile.stop.as_ref().and_then(|stop| Settings::parse(stop.options.as_deref()?));
-    let detected = profile.layout.as_ref().map(|detected| difference(detected, used));
+    let detected = profile
+        .layout
+        .as_ref()
+        .filter(|_| !profile.lacks_only_sheets())
+        .map(|detected| difference(detected, used));
     let mut layouts: Vec<Layout> =
         detected.into_iter().chain(suggested.map(|options| from_error(&options, used))).collect();
     layouts.retain(|layout| !layout.options.is_empty());

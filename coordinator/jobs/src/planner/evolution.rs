@@ -20,6 +20,7 @@ use stevedore_tables::file_versions::display_name;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::case_variants::number_case_variants;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::file_format::file_names::is_archive_name;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::JobId;
@@ -222,15 +223,19 @@ pub(crate) fn inspects_on_demand(view: &dyn ReadView, job: JobId, plan: &CopyPla
         return Ok(false);
     }
     let mean_bytes = jobs::job(view, job)?.map_or(0, |job| job.bytes / u64::from(job.files.max(1)));
-    Ok(is_inspected_on_demand(&plan.format, mean_bytes))
+    let first = jobs::job_files(view, job, None, 1)?.pop().map(|(_, file)| file.path).unwrap_or_default();
+    Ok(is_inspected_on_demand(&plan.format, mean_bytes, &first))
 }
 
 /// Other files are inspected in advance.
-fn is_inspected_on_demand(format: &FileFormat, mean_bytes: u64) -> bool {
+fn is_inspected_on_demand(format: &FileFormat, mean_bytes: u64, first_path: &str) -> bool {
     match format.kind {
         // Change events declare types, which may be wider than any of their values. So do files with a schema.
         _ if format.change_format.is_some() => false,
-        FormatKind::Csv | FormatKind::Tsv | FormatKind::FixedWidth => mean_bytes <= ON_DEMAND_BYTES,
+        // Finding the headers of an archive's members takes a pass over all of it.
+        FormatKind::Csv | FormatKind::Tsv | FormatKind::FixedWidth => {
+            mean_bytes <= ON_DEMAND_BYTES || is_archive_name(&first_path.to_ascii_lowercase())
+        }
         kind => kind.is_json(),
     }
 }
@@ -406,16 +411,22 @@ mod tests {
     }
 
     #[test]
-    fn only_json_and_small_files_with_headers_are_inspected_on_demand() {
-        for (kind, mean_bytes, expected) in [
-            (FormatKind::Ndjson, 1 << 30, true),
-            (FormatKind::Csv, 5_000, true),
-            (FormatKind::Tsv, 5_000, true),
-            (FormatKind::Csv, 1 << 30, false),
-            (FormatKind::Xlsx, 5_000, false),
-            (FormatKind::Parquet, 5_000, false),
+    fn only_json_archives_and_small_files_with_headers_are_inspected_on_demand() {
+        for (kind, mean_bytes, path, expected) in [
+            (FormatKind::Ndjson, 1 << 30, "a.json", true),
+            (FormatKind::Csv, 5_000, "a.csv", true),
+            (FormatKind::Tsv, 5_000, "a.tsv", true),
+            (FormatKind::Csv, 1 << 30, "a.csv.gz", false),
+            (FormatKind::Csv, 1 << 30, "A.ZIP", true),
+            (FormatKind::Csv, 1 << 30, "a.tar.zst", true),
+            (FormatKind::Xlsx, 5_000, "a.xlsx", false),
+            (FormatKind::Parquet, 5_000, "a.parquet", false),
         ] {
-            assert_eq!(is_inspected_on_demand(&FileFormat::defaults(kind), mean_bytes), expected, "{kind}");
+            assert_eq!(
+                is_inspected_on_demand(&FileFormat::defaults(kind), mean_bytes, path),
+                expected,
+                "{path}"
+            );
         }
     }
 

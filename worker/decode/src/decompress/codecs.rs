@@ -136,6 +136,11 @@ fn read_lz4(decoder: &mut Lz4Decoder<Input<'_>>, buffer: &mut [u8]) -> io::Resul
                     }
                 }
                 Some(Lz4Error::InvalidBlockInfo) => {}
+                Some(Lz4Error::WrongMagicNumber) => {
+                    let input = decoder.get_mut();
+                    let is_padding = !input.fill_buf()?.is_empty() && skip_padding(input)?;
+                    return if is_padding { Ok(0) } else { Err(error) };
+                }
                 _ => return Err(error),
             },
         }

@@ -2,7 +2,8 @@
 
 use regex::Regex;
 use stevedore_types::diagnostic::{Code, Note};
-use stevedore_types::file_format::{Compression, FileFormat};
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::file_format::file_names::{is_archive_name, stem_and_extension};
 use stevedore_types::{Error, Result, path_pattern, remedy};
 
 use crate::errors::{cut, member, some_names};
@@ -33,24 +34,6 @@ const EXTENSIONS: &[&str] = &[
 ];
 /// Side files that cannot be read as text.
 const BINARY_EXTENSIONS: &[&str] = &["pdf", "doc", "docx", "png", "jpg", "jpeg", "crc"];
-
-/// Splits a file name into its stem and its extension, without a codec's extension.
-fn stem_and_extension(path: &str) -> (&str, &str) {
-    let name = path.rsplit('/').next().unwrap_or_default();
-    let name = match name.rsplit_once('.') {
-        Some((rest, extension)) if Compression::of_extension(extension) != Compression::None => rest,
-        _ => name,
-    };
-    name.rsplit_once('.').unwrap_or((name, ""))
-}
-
-pub(super) fn is_tar_name(path: &str) -> bool {
-    stem_and_extension(path).1 == "tar" || path.ends_with(".tgz")
-}
-
-fn is_archive_name(path: &str) -> bool {
-    path.ends_with(".zip") || is_tar_name(path)
-}
 
 /// Files that an operating system adds. They are not worth a note.
 fn is_system_file(path: &str) -> bool {

@@ -140,6 +140,10 @@ fn members_are_read_through() {
     }
     let padded = [gzip(b"a"), vec![0; 512]].concat();
     assert_eq!(decompress(Compression::Gzip, &padded, 7, DecompressLimits::default()).unwrap(), b"a");
+    let mut padded = [compress(Compression::Lz4, b"a"), vec![0; 512]].concat();
+    assert_eq!(decompress(Compression::Lz4, &padded, 7, DecompressLimits::default()).unwrap(), b"a");
+    padded.push(1);
+    assert!(decompress(Compression::Lz4, &padded, 7, DecompressLimits::default()).is_err());
 }
 
 #[test]

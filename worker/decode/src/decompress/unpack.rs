@@ -11,11 +11,12 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use stevedore_types::diagnostic::Code;
+use stevedore_types::file_format::file_names::is_tar_name;
 use stevedore_types::file_format::{Compression, FileFormat};
 use stevedore_types::{Error, Result, remedy};
 
 use super::codecs::Decompressed;
-use super::members::{Selection, is_tar_name};
+use super::members::Selection;
 use super::sniff::{self, SIGNATURE_BYTES};
 use super::zip::Ranges;
 use super::{EXTRACT, PIECE, StoredFile, explained, from_io, tar, unreadable, zip};

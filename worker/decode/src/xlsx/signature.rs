@@ -70,6 +70,10 @@ pub(crate) fn refuse_other_spreadsheet(head: &[u8]) -> Result<()> {
     if first_entry(head).starts_with(b"mimetypeapplication/vnd.oasis") {
         return Err(unsupported("an OpenDocument file (.ods)"));
     }
+    // The first record of BIFF2 to BIFF4, with its length.
+    if matches!(head, [0x09, 0x00, 4, 0, ..] | [0x09, 0x02 | 0x04, 6, 0, ..]) {
+        return Err(unsupported("a sheet of Excel 4 or older"));
+    }
     let stream_name =
         || -> Vec<u8> { "EncryptedPackage".encode_utf16().flat_map(u16::to_le_bytes).collect() };
     if is_compound_file(head) && memmem::find(head, &stream_name()).is_some() {

@@ -221,10 +221,11 @@ impl Workbook {
         let note = Note::suggesting(
             Code::OTHER_SHEETS,
             remedy!(
-                "only {} is read, not {}; `SHEET = {}` reads only that sheet instead; to read several \
+                "only {} is read, not {}; name the one to read, as in `SHEET = {}` or `SHEET = {}`; to read several \
                  together, set SHEET_PATTERN to a regular expression for their names, such as '.*'",
                 label(read),
                 names,
+                quoted(read),
                 other
             ),
         );

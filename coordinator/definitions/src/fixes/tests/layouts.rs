@@ -59,3 +59,13 @@ fn a_layout_sets_no_encoding_but_utf_8() {
         assert_eq!(!layouts.is_empty(), is_offered, "{option}");
     }
 }
+
+#[test]
+fn another_sheet_is_offered_only_if_the_one_that_is_read_does_not_fit() {
+    let layout = DetectedLayout { format: format("TYPE = XLSX SHEET = 'Other'"), first_record: words("a,b") };
+    let stop = Stop { code: Code::UNREAD_PARTS, options: None };
+    let mut profile = Profile { layout: Some(layout), stop: Some(stop), ..Profile::default() };
+    assert_eq!(possible_layouts(&profile, &format("TYPE = XLSX")), []);
+    profile.names.needed.push("a".to_owned());
+    assert_eq!(possible_layouts(&profile, &format("TYPE = XLSX")).len(), 1);
+}

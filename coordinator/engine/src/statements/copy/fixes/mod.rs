@@ -122,7 +122,6 @@ impl Engine {
         hold: &Hold,
         loader: Loader<'_>,
     ) -> Result<LoadFix> {
-        let purges = bound.options.purge();
         let may_apply = applies_fixes(handle);
         let rehearsal = Rehearsal::new(self, handle, copy, &bound, file).boxed().await?;
         if may_apply && matches!(hold, Hold::Failed(_)) {
@@ -136,17 +135,7 @@ impl Engine {
         }
         let fix = match hold {
             Hold::Failed(reason) => fix_for_failure(&rehearsal, reason, loader).boxed().await?,
-            Hold::Changed => {
-                let mut question = reused_name_question(purges);
-                if rehearsal.bound.table.external.is_some() {
-                    question
-                        .answers
-                        .retain(|answer| answer.changes != [Change::SetOnChange(OnChange::Replace)]);
-                }
-                let mut fix = Fix::asking(question);
-                search::remove_refused_answers(&rehearsal, &mut fix).boxed().await?;
-                fix
-            }
+            Hold::Changed => fix_for_changed_file(&rehearsal).boxed().await?,
         };
         let table = table_in_sql(handle, copy);
         if fix.questions.is_empty() && may_apply {
@@ -164,6 +153,23 @@ impl Engine {
 /// Whether a load applies a fix that has no question. A transaction would not see the change.
 fn applies_fixes(handle: &StatementHandle) -> bool {
     handle.transaction.is_none()
+}
+
+async fn fix_for_changed_file(rehearsal: &Rehearsal<'_>) -> Result<Fix> {
+    let mut question = reused_name_question(rehearsal.bound.options.purge());
+    let likeliest = question.answers[0].clone();
+    if rehearsal.bound.table.external.is_some() {
+        question.answers.retain(|answer| answer.changes != [Change::SetOnChange(OnChange::Replace)]);
+    }
+    let mut fix = Fix::asking(question);
+    search::remove_refused_answers(rehearsal, &mut fix).boxed().await?;
+    let question = &mut fix.questions[0];
+    // That the rows cannot be replaced is no evidence that they are new.
+    if question.answers[0] != likeliest {
+        question.lacks_recommendation = true;
+        question.text += " A correction needs the DELETE privilege, and a table that is not external.";
+    }
+    Ok(fix)
 }
 
 async fn fix_for_failure(rehearsal: &Rehearsal<'_>, reason: &str, loader: Loader<'_>) -> Result<Fix> {

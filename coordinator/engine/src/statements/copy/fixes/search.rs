@@ -84,7 +84,12 @@ async fn fix_content(
         true => None,
         false => fix_table(rehearsal, &[], profile.clone(), loader).await?,
     };
-    let questions = of_table.as_ref().map_or(usize::MAX, |fix| fix.questions.len());
+    let questions = match &of_table {
+        Some(fix) => fix.questions.len(),
+        // Further sheets belong to the table only if they fit it as they are.
+        None if profile.lacks_only_sheets() => 1,
+        None => usize::MAX,
+    };
     for layout in possible_layouts(profile, &rehearsal.bound.plan.format) {
         if questions > 0
             && let Some(fix) = fix_with_layout(rehearsal, layout, loader).await?
