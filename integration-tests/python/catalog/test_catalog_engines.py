@@ -282,6 +282,29 @@ def test_compressed_metadata_through_the_catalog_and_by_path(db, kind, engine):
     assert sorted(engine.rows(f"SELECT * FROM {by_path}")) == cities(1, 2, 3)
 
 
+@engines("duckdb", "spark")
+def test_floats_prune_files_and_row_groups(db, kind, engine):
+    db.rows("CREATE TABLE t (x DOUBLE, y FLOAT) AUTO_OPTIMIZE = FALSE")
+    db.rows("INSERT INTO t VALUES (7.5, 7.5), (8.5, 8.5)")
+    [task] = db.table().scan().plan_files()
+    db.rows("INSERT INTO t VALUES (1.5, 1.5)")
+    # Without its pages, the file can only be skipped.
+    path = Path(task.file.file_path.removeprefix("file://"))
+    content = path.read_bytes()
+    footer = pq.read_metadata(path).serialized_size + 8
+    path.write_bytes(content[:4].ljust(len(content) - footer, b"\xff") + content[-footer:])
+    alone = f"read_parquet('{path}')" if kind == "duckdb" else f"parquet.`{path}`"
+    if kind == "spark":
+        engine.rows("USE spark_catalog")
+    for column in "xy":
+        assert engine.rows(f"SELECT x FROM {alone} WHERE {column} < 5") == []
+        with pytest.raises(RuntimeError):
+            engine.rows(f"SELECT x FROM {alone} WHERE {column} < 8")
+    path.unlink()
+    for column in "xy":
+        assert engine.rows(f"SELECT x FROM stevedore.{db.name}.t WHERE {column} < 5") == [[1.5]]
+
+
 def test_python_libraries_read_compressed_metadata_and_the_option_turns_it_off(db):
     db.rows("CREATE TABLE t (id BIGINT, city VARCHAR) COMPRESS_METADATA = TRUE")
     db.copy(1)
