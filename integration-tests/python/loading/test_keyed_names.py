@@ -48,18 +48,11 @@ def test_privileges_are_those_on_the_change_table(tmp_path):
                 ("DELETE", "REVERT FILE 'a.csv' IN k"),
                 ("ALTER", "ALTER TABLE k SET OPTIONS (STRICT = TRUE)"),
                 ("ALTER", "ALTER TABLE k SET OPTIONS (STRICT = TRUE, AUTO_OPTIMIZE = FALSE)"),
-            ]:
-                assert f"no {privilege} on the change table 'default.c'" in error_of(ada, statement)
-            # These succeed without the change table, as in version 0.4.0.
-            for privilege, statement in [
                 ("SELECT", "VERIFY k FROM @~"),
                 ("ALTER", "ALTER TABLE k SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)"),
                 ("ALTER", "ALTER TABLE k SET OPTIONS (RECOMPRESS = FALSE, AUTO_OPTIMIZE = FALSE)"),
             ]:
-                sign_in = ["--user", "ada", "--password-file", str(tmp_path / "password")]
-                shell = server.sql_shell(*sign_in, "-e", statement)
-                assert shell.returncode == 0, shell.stderr
-                assert f"no {privilege} on the change table 'default.c'" in shell.stderr
+                assert f"no {privilege} on the change table 'default.c'" in error_of(ada, statement)
             assert "EVOLUTION" not in str(run(admin, "SHOW CREATE TABLE c")).upper()
             run(admin, "REVOKE ALTER ON TABLE k FROM USER ada")
             run(admin, "GRANT ALTER ON TABLE c TO USER ada")

@@ -228,6 +228,10 @@ impl<'a> Resolver<'a> {
             select.projection = wildcards::expand(take(&mut select.projection), &scope)?;
         }
         wildcards::exclude_hidden(&mut select.projection, &scope);
+        // DataFusion refuses a `*` that stands for nothing. Only the scan can tell an empty file from an invalid one.
+        if outputs.is_empty() && !scope.is_empty() && scope.iter().all(Column::is_hidden) {
+            select.projection.clear();
+        }
         select.from = tables;
 
         self.scopes.push(scope);
