@@ -75,9 +75,12 @@ pub fn shown(view: &dyn ReadView, integration: &str) -> Result<Vec<(String, Valu
         Watch::Cluster => "CLUSTER".to_owned(),
         Watch::Database(name) => format!("DATABASE {name}"),
     });
+    // A webhook that selects nothing shows only what it was created with.
+    let selects = !options.events.is_empty() || watch.is_some();
+    let shows_interval = selects || options.group_interval_ms.is_some();
     let values: [(&str, Option<Value>); 7] = [
-        ("events", Some(events.into())),
-        ("group_interval", Some(duration_text(options.interval_ms()).into())),
+        ("events", selects.then(|| events.into())),
+        ("group_interval", shows_interval.then(|| duration_text(options.interval_ms()).into())),
         ("body_template", options.body_template.as_deref().map(Value::from)),
         ("secret", options.secret.as_ref().map(|_| MASK.into())),
         ("watch", watch.map(Value::from)),

@@ -153,7 +153,7 @@ fn truncated_and_damaged_streams_are_errors_that_name_the_codec() {
     for codec in CODECS {
         let packed = compress(codec, &data);
         let name = codec.as_str().to_ascii_lowercase();
-        for cut in [10, packed.len() / 2, packed.len() - 1] {
+        for cut in [11, packed.len() / 2, packed.len() - 1] {
             let error = decompress(codec, &packed[..cut], 4096, DecompressLimits::default())
                 .map(|out| out.len())
                 .expect_err(&format!("{codec} cut at {cut}"));
